@@ -31,8 +31,8 @@ class Backoff(Struct, frozen=True):
     """The range of a random multiplier for each pause, so that competing writers do not retry in step."""
 
 
-_CONTENTION = Backoff()
-NETWORK = Backoff(first=1.0, longest=3.0, factor=3.0, jitter=NO_JITTER)
+_CONTENTION = Backoff()  # the default of `attempts`
+NETWORK = Backoff(first=1.0, longest=3.0, factor=3.0, jitter=NO_JITTER)  # pauses of 1, 3, 3, ... seconds
 
 
 @dataclass(frozen=True, order=True)

@@ -104,7 +104,7 @@ class UnitGroups:
         self._new_token = token
         self._open_token: str | None = None
         """The `stop-commands` token of the open group, or None if no group is open."""
-        self._streaming: str | None = None
+        self._streaming: str | None = None  # the unit whose output is printed as it arrives
         self._begun: set[str] = set()
         """Running units that have already had a group."""
         self._buffers: dict[str, _Spool] = {}

@@ -83,7 +83,7 @@ class PolicyCheck(Struct, frozen=True):
             message = "the driver has the capability `policy`, but its plan has no document"
             return Failed(FailureCategory.DRIVER_ERROR, retryable=True, message=message, started=False)
         results: dict[object, PolicyResult] = {}
-        # A plan without changes has an empty document, and runs no policy.
+        # An empty document, unlike None, is valid. It stands for a plan without changes, which runs no policy.
         versions = self.versions if planned.document else ()
         for version in versions:
             outcome, output = self._run_policy(version, planned.document, context, without_credentials)

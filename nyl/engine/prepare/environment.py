@@ -4,9 +4,10 @@ For `nyl reconcile -e dev`, three steps turn the source commit into units that a
 
 1. `render_environment` renders the specs of dev's units, and adds the dependencies that their files imply.
 2. `environments_needed` finds the other environments that those units refer to.
-3. `prepare_environment` validates the units, resolves their source fields to commits, and hashes their input files.
+3. `prepare_environment` validates the units, finds the commits that they read, and hashes their input files.
 
-Drivers that render Kubernetes manifests need the whole project at a source commit, which `SourceProjects` provides.
+The results of steps 1 and 3 are a `RenderedEnvironment` and a `PreparedEnvironment`. `SourceProjects`, a parameter of
+step 1, gives the whole project at a commit to the drivers that need it, such as those of Kubernetes manifests.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -76,7 +77,7 @@ class RenderedEnvironment(Struct, frozen=True):
     source_project: SourceProject | None = None
     """The project as drivers see it, if any driver needs it."""
     unit_sources: UnitSources | None = None
-    """Set if rendering has resolved a unit's `revision` to a commit. The run must use the same commit."""
+    """Remembers the commit of each `revision` that rendering has resolved. The run uses it even if the branch moves."""
 
     @property
     def name(self) -> str:
@@ -128,7 +129,8 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
     def can_settle(self) -> bool:
         """Whether a run may record the environment as settled on this commit, which creates a version.
 
-        This requires attestations or a PromotionPath that starts at the environment, and a run without --worktree.
+        Only an environment that declares attestations, or that a PromotionPath promotes from, records versions. A run
+        with --worktree records none.
         """
         uses_versions = self.environment.attestations or self.rendered.project.paths_from(self.name)
         is_worktree = self.source.snapshot is not None
@@ -150,7 +152,7 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
     @property
     def notices(self) -> tuple[Diagnostic, ...]:
         """Notices about expanded specs, --worktree, uncommitted changes, skipped declarations and untracked inputs."""
-        # These errors do not prevent an execution. Only `nyl validate` rejects them.
+        # These errors do not prevent an execution, so they become warnings. Only `nyl validate` rejects them.
         mistakes = expansion_errors(self.name, self.rendered.rendering, self.rendered.expansions)
         return (
             *(replace(mistake.diagnostic, severity=Severity.WARNING) for mistake in mistakes),
@@ -191,7 +193,7 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
 
 
 def checkout_warning(environment: str, unit: str, cause: str) -> Diagnostic:
-    """Return the warning for a unit that an older nyl executed with other files than those of a clone."""
+    """Return the warning for a unit whose files may differ from those with which an older nyl executed it."""
     return Diagnostic(
         Code.SOURCE_INPUT,
         f"{cause}, because nyl now gives it the files of a clone, with all {ATTRIBUTES_FILE} applied.",
@@ -210,7 +212,7 @@ def prepare_environment(workspace: Workspace, rendered: RenderedEnvironment, oth
     units = _validated_units(workspace, rendered, others)
     if rendered.unit_sources is None:
         unit_sources = UnitSources(workspace, rendered.environment, rendered.source, rendered.project.repositories)
-    else:
+    else:  # Keep the resolved revisions. Rendering set only the commit of `source`, so supply the whole value.
         unit_sources = replace(rendered.unit_sources, source=rendered.source)
     problems = Problems()
     contents: dict[str, UnitContents] = {}
@@ -256,8 +258,8 @@ class SourceProjects:
     """Provides drivers with the project at a commit, and shares what they open for the rest of the command.
 
     A unit that *publishes* Kubernetes manifests renders them in a `RenderSession`, and pushes them to the Git branch
-    that a `Publication` describes. Its driver does both through the callbacks of a `SourceProject`, which
-    `_create_project` connects to the private methods. `author` defaults to the Git identity.
+    that a `Publication` describes. Its driver does both through the `SourceProject` that `at` returns. That is a set
+    of callbacks, most of which are private methods of this class. `author` defaults to the Git identity.
     """
 
     def __init__(self, workspace: Workspace, author: Identity | None = None) -> None:
@@ -281,7 +283,7 @@ class SourceProjects:
     def resource_edges(self, project: Project, commit: str) -> "ResourceEdges":
         """Return the object that infers dependencies from remote states at a commit.
 
-        The commit's environments share it, because each may search all the others.
+        All environments at the commit share it, because a unit may read the Terraform state of any of them.
         """
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources

@@ -1,8 +1,11 @@
 """Build the record that a promotion stores in its target environment, and the warnings that come with it.
 
-`decision.py` provides the inputs. A `Search` has the request, the PromotionPath (`path`) and the versions of the path's
-source environment. A `Promotion` has the chosen version (`state`), or for a rollback the earlier record to repeat
-(`restored`). `nyl promote` then calls `promotion_record`, `with_summaries` and `promotion_warnings`.
+Suppose that `nyl promote` passes a version from dev, the *source*, to prod, the *target*. `decision.py` provides:
+
+* A `Search`, with the request, the PromotionPath (`path`) and dev's versions. In this module, a `state` is a version.
+* A `Promotion`, with the chosen `state`. For a rollback, it may also have `restored`, an earlier record of prod.
+
+The command then calls `promotion_record`, `with_summaries` and `promotion_warnings`.
 
 A failed attestation or a rollback *rejects* a version, in any environment ("stage") that it passes through. A person
 can *override* that with --allow-rejected or --ignore-attestation. Plans and reconciles call `rejected_promotions` to
@@ -57,8 +60,8 @@ def promotion_record(
         **({"url": requester.url} if requester.url else {}),
     }
     if restored is not None:  # A rollback repeats the earlier record under a new sequence number.
-        # Only the values that the path has gained since the restored promotion come from the source, and only if its
-        # history still has that version.
+        # If the path has gained a value since that record, take it from the same version of the source. `state` is None
+        # if the source's history has lost that version, and the new value is then omitted.
         new_selectors = {name: selector for name, selector in path.values.items() if name not in restored.values}
         new_values = select_values(replace(path, values=new_selectors), state, units) if state else {}
         # The restored record may itself be a rollback that repeats another.
@@ -86,7 +89,7 @@ def promotion_record(
             rollback=promotion.rollback,
             requested=requested,
         )
-    # A rollback "withdraws" if it only takes back promotions that no reconcile has deployed.
+    # `withdraws` marks a rollback that only cancels promotions which no reconcile has deployed yet.
     return _with_overrides(replace(record, withdraws=promotion.withdraws), search, promotion)
 
 
@@ -98,8 +101,8 @@ def with_summaries(record: PromotionRecord, search: Search, state: SettledState 
     stages = search.stages
     assert stages is not None
     record = replace(record, rollback_summary=stages.rollback_summary(search.path, record))
-    # Summarizing the failures of an older commit can take the whole history, so a rollback keeps only the summaries
-    # that it has copied from a restored record.
+    # A rollback gets no new failure summaries, because for an older commit that can mean reading the whole history.
+    # If it repeats an earlier record, it still has that record's summaries.
     if record.rollback or state is None:
         return record
     summaries = stages.failure_summaries(search.path, state)
@@ -120,7 +123,7 @@ def _summaries_of_previous(search: Search, stages: Stages) -> tuple[FailureSumma
 
 
 def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRecord) -> Iterator[Diagnostic]:
-    """Warn if the version is undone or drifted in the source, and about overrides that are used or match nothing."""
+    """Warn if the source has reverted the version or drifted from it, and about used or unmatched overrides."""
     path = search.path
     request = search.request
     source = search.path.from_environment
@@ -130,12 +133,12 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
     def warning(code: Code, message: str, fix: str) -> Diagnostic:
         return Diagnostic(code, message, fix, Severity.WARNING, path.to_environment)
 
-    # Only --revision and --state-revision can select a version that the source has undone.
+    # Only --revision and --state-revision can select a version that the source has undone, as by reverting it.
     may_be_undone = request.names_state and not record.rollback
     if chosen and may_be_undone and (undone_message := search.source_rollback(chosen)):
         fix = Sentence("check ", command("history", source), " before you deploy this commit")
         yield warning(Code.PROMOTE_ROLLBACK, undone_message, fix)
-    if chosen and chosen.drifts and chosen.drifts[-1].cleared is None:
+    if chosen and chosen.drifts and chosen.drifts[-1].cleared is None:  # the latest drift remains
         message = f"Environment {source} drifted from the selected version at {chosen.drifts[-1].found.iso_seconds()}."
         fix = Sentence("check ", command("status", source), " before you deploy this commit")
         yield warning(Code.UNIT_DRIFTED, message, fix)

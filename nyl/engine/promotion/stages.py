@@ -3,12 +3,13 @@
 Suppose that PromotionPaths ("paths") lead through the "stages" dev, staging and prod. Before commit B is promoted to
 prod, `Stages.rejections` checks prod, then staging, then dev. B is *rejected* if a promotion has rolled prod or
 staging back from it, or if an attestation of staging or dev has failed for it. B also *inherits* the failure of an
-earlier commit until that attestation passes again. `is_undone` separately checks whether the source has reverted B.
+earlier commit until that attestation passes again. `is_undone` separately checks whether staging has reverted B.
 
 So that the next search need not read the whole history again, each promotion's record stores *summaries* of the unfixed
 failures (`failure_summaries`) and of the rolled-back versions (`rollback_summary`).
 
-A `state` is a version on which a stage has settled. A `scope` is an attestation's unit, or the environment.
+A `state` is a version on which a stage has settled, and a `snapshot` is the stage's present state. A `record` is the
+record of a promotion, unless it is an `EnvironmentRecord`. A `scope` is an attestation's unit, or the environment.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -72,7 +73,7 @@ class _Search:
     record: PromotionRecord | None
     """The version's record in the target, if it has been promoted."""
     visited: dict[str, tuple[str, list[tuple[str, str]]]] = field(default_factory=dict)
-    """The search fills in each stage that has attestations, as in `{"dev": (COMMIT, [("web", "smoke")])}`."""
+    """The stages with attestations that the search has reached: `{stage: (commit, [(scope, name), ...])}`."""
 
 
 @dataclass
@@ -110,10 +111,11 @@ class Stages:
     def records(self, path: PromotionPath) -> Iterator[PromotionRecord]:
         """Yield `history` in the order in which a rollback searches it for a commit.
 
-        Of two records with the same commit, the one that the target deployed must come first. A record is *unused* if
-        it was replaced before any reconcile, and then follows the next older deployed record. If v2 is unused, the
-        history v3, v2, v1 becomes v3, v1, v2. An unused record that was a rollback or overrode one may repeat the
-        commit of any older record, so it comes last.
+        Suppose that v1 and v2 promoted the same commit. The target deployed v1, but v3 replaced v2 before any
+        reconcile, so v2 is *unused*. A rollback to that commit must find v1. Each unused record is therefore moved
+        behind the next older deployed one, and v3, v2, v1 becomes v3, v1, v2.
+
+        An unused record that was a rollback, or overrode one, may have the commit of any older record. It comes last.
         """
         postponed: list[PromotionRecord] = []
         unused_rollbacks: list[PromotionRecord] = []
@@ -136,7 +138,7 @@ class Stages:
     def rejections(
         self, path: PromotionPath, version: Version, state: SettledState | None, record: PromotionRecord | None = None
     ) -> tuple[Rejection, ...]:
-        """Return what rejects a version for a path's target.
+        """Return the rollbacks, failed attestations and unreadable stages that reject a version for a path's target.
 
         `state` is the source's deployment of the version, if known. `record` is its promotion, if there was one.
         """
@@ -165,7 +167,7 @@ class Stages:
     def _received_versions(
         self, path: PromotionPath, commit: str, state: SettledState | None
     ) -> Iterator[tuple[Version, PromotionRecord | None]]:
-        """Yield the versions to check in a path's source if its target runs `commit`, each with its promotion."""
+        """Trace `commit` from a path's target back to its source. Yield each version there, with its record if any."""
         project = self.workspace.worktree
         records = records_of(path, state.promotions.values() if state else (), project.promotion_paths)
         record = records[0] if records else None
@@ -222,8 +224,8 @@ class Stages:
         failure = failure_among(log.results(scope, name, summary))
         if failure is None or summary is None:
             return failure
-        # A summary omits older passes, which may have cleared the failure, so the whole history must confirm it. The
-        # exception is a state that is about to be promoted and has this failure itself: no pass could make it qualify.
+        # A summary omits older passes, which may have cleared the failure, so search again without the summary. That is
+        # unnecessary if the version to promote has this failure as its own result, since it cannot qualify either way.
         is_state_to_promote = search.record is None and environment == search.path.from_environment
         if is_state_to_promote and _is_same_failure(own_result, failure):
             return failure
@@ -317,7 +319,7 @@ class Stages:
                 own_changes = changes(_state_inputs(older, changed_units), inputs_then)
                 if reverts(own_changes, later_changes):
                     return True
-        # A file that has other changes too equals none of its earlier versions, so compare its lines.
+        # That compared whole files, and misses a revert in a file that has other edits too. Compare the lines as well.
         files = _changed_files(later_changes)
         commit = state.settled.source_commit
         older_commits = [older.settled.source_commit for older in earlier if older.settled.source_commit != commit]

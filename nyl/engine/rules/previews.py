@@ -16,6 +16,8 @@ To remove `pr-7`, `removal/preview_teardowns.py` asks these questions. The last 
    `may_have_owner` is a cheaper test that comes first.
 3. Did a failed execution change the teardown without mentioning `pr-7`? If so (`may_be_foreign`), it is skipped too.
 4. Could a skipped teardown be needed after all? If so (`may_be_own`), nyl keeps the preview and asks the user.
+
+In these names, "own" means the preview's, while an "owner" is a Command of a declared environment.
 """
 
 import re
@@ -83,7 +85,8 @@ class Teardown(Struct, frozen=True):
 
         NYL_UNIT does so if both Commands run `createdb $NYL_UNIT`, and tear down with `dropdb $NYL_UNIT`.
         """
-        # A template may have put the name into `command`, as in `createdb pr-7`. Then only the teardown must read it.
+        # The commands can differ because a template wrote the value into them, as in `createdb pr-7`. It is then
+        # enough that the teardown reads the variable.
         if self.unit.document.spec.get("command") != other.get("command"):
             return self.reads(variable)
         return self.reads_in_both_steps(variable)
@@ -149,10 +152,10 @@ def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Dia
 
 def may_have_owner(teardown: Teardown) -> bool:
     """Return whether to call `owner_of`, for which the caller must fetch every declared environment's state."""
-    # The outputs may turn out to equal those of a declared Command.
+    # Equal outputs would reveal an owner, and only the declared environments' states can rule that out.
     if teardown.unit.outputs:
         return True
-    # If `command` does not read NYL_ENVIRONMENT too, it may have created the same resources as in `dev`.
+    # If only the teardown reads NYL_ENVIRONMENT, `command` may have created the same resources as in `dev`.
     if teardown.reads("NYL_ENVIRONMENT") and not teardown.reads_in_both_steps("NYL_ENVIRONMENT"):
         return True
     return lacks_own_name(teardown)
@@ -214,7 +217,7 @@ def selects_by_environment(spec: Data, other: Data) -> bool:
 
 
 def lacks_own_name(teardown: Teardown) -> bool:
-    """Return whether the preview's name occurs neither in a teardown's step nor in anything that the step reads."""
+    """Return whether the preview's name occurs neither in the `teardown` step nor in anything that the step reads."""
     if teardown.reads("NYL_ENVIRONMENT"):
         return False
     document = teardown.unit.document
@@ -251,11 +254,11 @@ def _would_delete_resources_of(teardown: Teardown, other: DeployedScript) -> boo
 
 
 def _can_tell_apart(teardown: Teardown, declared: DesiredUnit) -> bool:
-    """Return whether a teardown reads anything that differs from a declared Command with equal teardown inputs."""
+    """Return whether a teardown that equals that of `declared` may still delete other resources."""
     in_preview = teardown.unit.document
     if in_preview.resolved_spec.get("workingDir") != declared.resolved_spec.get("workingDir"):
         return True
-    # The caller has only searched the specs for this variable. `selects_by` also searches the steps' files.
+    # The caller's `selects_by_environment` searched only the specs. `selects_by` also searches the steps' files.
     if teardown.selects_by("NYL_ENVIRONMENT", declared.spec):
         return True
     if in_preview.unit.name != declared.unit.name and teardown.selects_by("NYL_UNIT", declared.spec):

@@ -56,7 +56,7 @@ class ResourceFiles:
         self.links = {path: links[path] for path in links if path.startswith(prefix) and not path.startswith(excluded)}
         """The project's submodules and symlinks, by path."""
         self.template_problems = Problems()
-        """The errors in the EnvironmentTemplates of the files that were parsed."""
+        """The errors in EnvironmentTemplates. They are kept apart so that the other environments still deploy."""
         self._loaded_records: Mapping[str, FileRecord] = {}
         self._unreadable: dict[bool, tuple[Unreadable, ...]] = {}  # the results of `unreadable`, by its argument
 

@@ -180,6 +180,7 @@ def _add_checksums(file: Path, entry: LockedProvider, checksums: Set[str | None]
     pattern = rb'(?ms)^\s*provider\s+"%b"\s*\{.*?^\s*hashes\s*=\s*\[' % re.escape(entry.address.encode())
     inserted = "".join(f'\n    "{each}",' for each in added).encode()
     changed = re.sub(pattern, lambda match: match[0] + inserted, content, count=1)
+    # Parse the result, to confirm that exactly this entry has changed.
     completed = LockedProvider(entry.address, entry.version, entry.checksums.union(added))
     if _entries(changed) != tuple(completed if each == entry else each for each in _entries(content)):
         return False

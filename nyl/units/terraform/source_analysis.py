@@ -1,6 +1,9 @@
-"""Report the states that a root module reads and writes, and the root modules that have no unit.
+"""Find the Terraform states that a root module reads and writes, and the root modules that have no unit.
 
-These functions run in most commands, so they import the evaluator only when they need it.
+Suppose that `app` has a `terraform_remote_state` block for the state that the backend of `vpc` stores. `_remote_states`
+for `app` and `_own_state` for `vpc` then name the same state, from which nyl infers that `app` depends on `vpc`.
+
+These functions run in most commands, so they import `root_module`, which evaluates HCL, only when they need it.
 """
 
 import posixpath
@@ -21,6 +24,7 @@ from nyl.units.terraform.inputs import SOURCE
 _STATE_READERS = ("terraform_remote_state", "tfe_outputs")
 _BACKENDS = ("backend", "cloud")
 _KEYWORD = re.compile(rb'terraform_remote_state|tfe_outputs|backend(?=\s*"|\s+\w+\s*\{)|cloud(?=\s*\{|"\s*:)')
+"""Matches those words. `backend` and `cloud` must look like a block, as in `backend "s3"`, `cloud {` or `"cloud":`."""
 _TERRAGRUNT_FILES = ("terragrunt.hcl", "terragrunt.hcl.json")
 
 
@@ -43,6 +47,7 @@ def _dependency_blocks(spec: Mapping[str, Any], directory: UnitDirectory) -> Lin
 
 
 def _remote_states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> list[Link]:
+    # Skip the evaluation if no file in the repository reads a state. `remember` searches once per tree.
     if not directory.tree.remember("terraform-reads-state", _may_read_state):
         return []
     reads = _module_facts(spec, program, directory)["reads"]
@@ -59,14 +64,14 @@ def _sensitive_outputs(spec: Mapping[str, Any], program: str, directory: UnitDir
 
 
 def _module_facts(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> Any:
-    """Return a module's `own` state, the states that it `reads` and its `sensitive` outputs, as cacheable JSON data."""
+    """Return `{"own": state, "reads": [(block, file, line, state)], "sensitive": [output]}`, as cacheable JSON data."""
     project = directory.project
-    # A cached result is reused while the files that were read are unchanged. The cache would miss the reads from a
-    # second tree, and some of those by Terragrunt's functions, so these modules are always evaluated.
+    # A cached result is reused while the files that were read are unchanged. The cache records reads from one tree,
+    # but a pinned source has a second one. It also misses some reads by Terragrunt's functions. Skip it in both cases.
     if project.tree is not directory.tree or spec.get("terragrunt"):
         return _evaluate_module(spec, program, directory)
 
-    def evaluate(tree: SourceTree) -> Any:
+    def evaluate(tree: SourceTree) -> Any:  # `tree` records the reads
         recording_directory = UnitDirectory(tree, directory.path, DeclaredSource(tree, project.directory))
         return _evaluate_module(spec, program, recording_directory)
 
@@ -84,7 +89,7 @@ def _evaluate_module(spec: Mapping[str, Any], program: str, directory: UnitDirec
         reads = [(block, location.file, location.line, state) for block, location, state in root.remote_states()]
         sensitive = [name for name, output in root.module.outputs.items() if output.settings.get("sensitive")]
         return {"own": root.state, "reads": reads, "sensitive": sensitive}
-    except RecursionError:  # a very long chain of references
+    except RecursionError:  # For a very long chain of references, report that the module reads an unknown state.
         return {"own": None, "reads": [("a remote state", directory.path, None, None)], "sensitive": []}
 
 
@@ -115,6 +120,7 @@ def _undeclared_roots(tree: SourceTree, lacks_unit: Callable[[str], bool]) -> di
 
 
 def _deployable_directories(tree: SourceTree, directories: Iterable[str]) -> Iterator[str]:
+    """Yield the Terragrunt units and root modules, except excluded ones and modules in `SAMPLES` such as `examples`."""
     from nyl.units.terraform.analysis.terragrunt.directories import unit_directories
     from nyl.units.terraform.analysis.terragrunt.exclusions import listed_exclusion, needs_no_unit
     from nyl.units.terraform.discovery import SAMPLES, Role, classify_modules, source_files
