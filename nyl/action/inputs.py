@@ -2,7 +2,12 @@
 
 For a step with `command: plan` and `environment: dev`, `action_inputs` parses and checks the inputs, and `command_line`
 returns `plan --environment=dev ...`. Inputs arrive in NYL_ACTION_* variables, so that none is interpolated into a
-script. Other functions read the *plan file*, the JSON report of an earlier plan step, and identify the step's comment.
+script. After the types, the file has four parts:
+
+1. `action_inputs` and `command_line`.
+2. Functions that read the *plan file*, the JSON report of an earlier plan step, from `planned_units` on.
+3. `comment_key` and `step_key`, which identify the comment that a step posts or replaces.
+4. The `_check_*` functions, with which `action_inputs` rejects invalid combinations of inputs.
 
 Two inputs are easily confused:
 
@@ -104,7 +109,10 @@ class PlannedSection(Struct, frozen=True):
 
 @dataclass(frozen=True)
 class ActionInputs:
-    """A step's parsed inputs. `action.yml` describes them all."""
+    """A step's parsed inputs. `action.yml` describes them, and `_check_supported` limits many to certain commands.
+
+    Most fields have their input's name, such as `plan_file` for `plan-file`. `action_inputs` shows the exceptions.
+    """
 
     operation: Operation
     """The input `command`."""
@@ -181,6 +189,8 @@ class ActionInputs:
 
 
 class _Reader(Struct, frozen=True):
+    """Reads inputs, such as `plan-file` from NYL_ACTION_PLAN_FILE. An invalid value is added to `problems`."""
+
     environ: Mapping[str, str]
     problems: Problems
 
@@ -212,7 +222,7 @@ class _Reader(Struct, frozen=True):
 
 
 class ReportFiles(Struct, frozen=True):
-    """A step's report files."""
+    """The files to which the step's command writes its report. `command_line` passes them with --report."""
 
     json: Path
     markdown: Path
@@ -347,6 +357,9 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
     )
 
 
+# Reading the plan file
+
+
 def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dict[str, dict[str, Any]]:
     """Return the JSON of the plan file's units that have an action, by environment and name. Raises NYL-ACTION-INPUT.
 
@@ -421,8 +434,11 @@ def allows_teardown(inputs: ActionInputs, environment: str, unit: str) -> bool:
     return inputs.allow_teardown or not {unit, f"{environment}/{unit}"}.isdisjoint(inputs.allow_teardown_of)
 
 
+# Identifying the step's comment
+
+
 def comment_key(inputs: ActionInputs) -> str:
-    """Return the `comment-key` input, or derive a per-job key from the command and selection."""
+    """Return the input `comment-key`, or else the command and selection, such as `plan dev`. `step_key` extends it."""
     if inputs.comment_key:
         return inputs.comment_key
     folder = [] if inputs.working_directory == "." else [inputs.working_directory]
@@ -446,7 +462,11 @@ def _shortened(key: str) -> str:
     return key if len(key) <= _KEPT_KEY_LENGTH else f"{key[:_KEPT_KEY_LENGTH]}#{_digest(key)}"
 
 
+# Parsing and checking the inputs
+
+
 def _stages(text: str) -> tuple[tuple[str, ...], ...]:
+    """Parse a list of stages, such as `[["staging"], ["prod"]]`."""
     try:
         return msgspec.json.decode(text, type=tuple[tuple[str, ...], ...])
     except msgspec.DecodeError as error:
@@ -460,7 +480,7 @@ def _choices(choices: type[StrEnum]) -> str:
 def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     """Reject the inputs of other commands instead of silently ignoring them."""
     command = inputs.operation
-    # A plan of an operation takes the same form fields as the operation itself.
+    # `command: plan` with the input `operation` plans that operation, so it takes the form's fields too.
     form_commands = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
     on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
     # Each row has an input, a value that is truthy if the input is set, and the commands that support it.

@@ -14,6 +14,9 @@ out with few runs of Helm, nyl rewrites temporary copies of the templates:
 
 A last rewrite serves a warning. To *probe* a chart, nyl makes `.Capabilities.APIVersions.Has` fail with the API's name
 whenever it would return false. That reveals the APIs that the chart checks for, but that the Cluster does not declare.
+
+Only `ChartRenderer` runs Helm. The sections after it compare renders, find nondeterministic calls and rewrite
+templates.
 """
 
 import hashlib
@@ -77,6 +80,8 @@ class ChartCall(Struct, frozen=True):
 
 
 class _Output(Struct, frozen=True):
+    """A cache entry: Helm's output, and the facts that `_warnings` reports about it."""
+
     compressed: bytes
     undeclared_apis: list[str]
     skips_schema: bool = False
@@ -120,7 +125,8 @@ class ChartRenderer:
         return zlib.decompress(output.compressed)
 
     def _render(self, call: ChartCall, variants: list[bytes] | None) -> _Output:
-        undeclared: list[str] = []  # Both methods append the undeclared APIs that their probes find.
+        """Try one guarded render, and fall back to repeat renders. Only the latter add to `variants`."""
+        undeclared: list[str] = []  # Both methods pass this list to `_render_probing`, which fills it.
         output = self._render_guarded(call, undeclared)
         if output is None:
             output = self._render_repeatedly(call, variants, undeclared)
@@ -139,9 +145,10 @@ class ChartRenderer:
         try:
             return self._render_probing(replace(call, content=guarded), undeclared)
         except NylError as error:
+            # `_guard_chart` returns the chart itself if it has no call to replace.
             has_replaced_calls = guarded is not call.content
             if has_replaced_calls and error.diagnostic.code is Code.CHART_FAILED:
-                return None  # If the failure was not a guard's, rendering the original chart reports it.
+                return None  # A guard may have failed. If not, rendering the original chart reports the error.
             raise
 
     def _render_repeatedly(self, call: ChartCall, variants: list[bytes] | None, undeclared: list[str]) -> bytes:
@@ -172,18 +179,19 @@ class ChartRenderer:
         # A list that was recorded from a live cluster is complete, so every other API really is absent.
         while not is_recorded(call.api_versions) and len(undeclared) < _MAX_PROBES:
             probed = _probe_chart(call.content, exempt=undeclared)
-            if probed is call.content:  # The chart has no API checks.
+            if probed is call.content:  # Nothing was rewritten, so the chart has no API checks.
                 break
             try:
                 return self._run_helm(replace(call, content=probed))
             except NylError as error:
                 api = reported_api(error.diagnostic.message)
-                if api is None or api in undeclared:
+                if api is None or api in undeclared:  # The error reveals no new API, so render without probes.
                     break
                 undeclared.append(api)
         return self._run_helm(call, undeclared)
 
     def _run_helm(self, call: ChartCall, undeclared: Sequence[str] = ()) -> bytes:
+        """Run `helm template` once. If it fails, the error's fix names the `undeclared` APIs as a possible cause."""
         folder = self._write_chart(call.content, call)
         files = (*call.value_files, ValueFile("spec.values", values_text(call.values).encode()))
         paths = [self._write_values(file.data) for file in files]
@@ -417,14 +425,24 @@ def _unpack_subchart(path: str, data: bytes) -> ChartContent | None:
         return None
 
 
-# Guarding and probing
+# Guarding, reversing and probing
+#
+# These patterns build up to `_TOKEN`, which sorts the text of an action into four cases:
+#
+#   Text                           Groups of the match   What `guard_template` does
+#   "now"                          literal               keeps the string
+#   range keys .Values.env         listing, map          makes the call fail if the map has two or more entries
+#   keys .Values.env | sortAlpha   none                  keeps the call, because its order cannot affect the output
+#   randAlphaNum 16                call                  replaces the function with `fail`
 
 _GO_STRING = r""""(?:[^"\\]++|\\.)*"|`[^`]*+`|'(?:[^'\\]|\\.)*'"""
+"""A literal in double quotes, backquotes or single quotes."""
 _ACTION_CODE = re.compile(rf"""\{{\{{(?:(?:-\s)?/\*.*?\*/|(?P<code>(?:[^"`'}}]++|{_GO_STRING})*))""", re.DOTALL)
 """Like `_ACTION`, but skips a `}}` in a string, and omits the closing braces. A comment matches without `code`."""
 _ARGUMENTS = rf"""(?>(?:[^|()"`']|{_GO_STRING}|\((?:[^()"`']|{_GO_STRING})*\))*)"""
-"""A call's arguments, up to the next `|` or unmatched `)`."""
+"""A call's arguments, up to the next `|` or unmatched `)`. They may contain strings and one level of parentheses."""
 _PIPE_IGNORING_ORDER = r"\|\s*(?:uniq\s*\|\s*)?(?:sortAlpha|len|has|empty)\b"
+"""The next step of a pipeline, if it gives the same result for any order, such as `| uniq | sortAlpha`."""
 _ORDER_IGNORED = (
     rf"(?:keys|values)(?={_ARGUMENTS}{_PIPE_IGNORING_ORDER})"
     rf"""|(?:sortAlpha|len|empty|has\s+(?:[\w.$]+|"[\w./-]*"))\s+\(\s*(?:keys|values)(?={_ARGUMENTS}\))"""
@@ -439,10 +457,6 @@ _TOKEN = re.compile(
     rf"|(?<![\w.$])(?:{_ORDER_IGNORED}|(?P<call>{_HIGH_ENTROPY}|{_LOW_ENTROPY}))\b",
     re.DOTALL,
 )
-"""Finds a string (group `literal`), a `_MAP_LISTING` (`listing` and `map`) or another nondeterministic call (`call`).
-
-A match without any group is an `_ORDER_IGNORED` call, which needs no rewriting.
-"""
 _FUNCTION_NAMES = frozenset(f"{_HIGH_ENTROPY}|{_LOW_ENTROPY}".encode().split(b"|"))
 _WORDS_ONLY = re.sub(rb"\W", b" ", bytes(range(256)))
 """A `bytes.translate` table that turns punctuation into spaces. It finds words much faster than a regex."""

@@ -203,6 +203,7 @@ def _check_pin(reference: ChartReference, archive: bytes, title: str) -> None:
     version = version.text if isinstance(version, WrittenFloat) else str(version)
     if reference.origin is ChartOrigin.GIT or version.removeprefix("v") == reference.tag.removeprefix("v"):
         return
+    # The chart's version differs from the requested tag. That is an error only in these two cases.
     if reference.origin is ChartOrigin.OCI and reference.digest and reference.tag:
         message = f"the digest of {title} belongs to version {version}."
         raise NylError(Code.DOWNLOAD_CHANGED, message, f"use the digest that `helm pull` prints for {reference.tag}")
