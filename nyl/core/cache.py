@@ -70,7 +70,7 @@ class Cache:
             return {}
         connection = self._open(path)
         values: dict[str, bytes] = {}
-        first_used_today = []
+        keys_to_touch = []
         for start in range(0, len(keys), _BATCH_SIZE):
             batch = keys[start : start + _BATCH_SIZE]
             marks = ",".join("?" * len(batch))
@@ -78,12 +78,12 @@ class Cache:
                 f"select key, value, checksum, used from entries where namespace = ? and key in ({marks})",
                 (namespace, *batch),
             )
-            for key, value, checksum, used in rows:
+            for key, value, checksum, last_used_day in rows:
                 if isinstance(value, bytes) and _checksum(namespace, key, value) == checksum:
                     values[key] = value
-                    if used < self._today:
-                        first_used_today.append(key)
-        self._touch(namespace, first_used_today)
+                    if last_used_day < self._today:
+                        keys_to_touch.append(key)
+        self._touch(namespace, keys_to_touch)
         return values
 
     def _touch(self, namespace: str, keys: Sequence[str]) -> None:

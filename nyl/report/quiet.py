@@ -39,7 +39,7 @@ _WHY_LEFT = {
     LeavingReason.DESELECTED: "no longer selected",
     LeavingReason.DISABLED: "disabled",
 }
-_MAX_UNITS = 5
+_MAX_LISTED_UNITS = 5
 
 
 def quieted(report: Report) -> Report:
@@ -106,17 +106,17 @@ def _with_message_for_people(diagnostic: Diagnostic, reason: str | None) -> Diag
     if diagnostic.code is Code.PLAN_UNITS_LEAVING:  # This lists several units, so use its own wording for people.
         fix = map_parts(diagnostic.fix, lambda part: reworded(part) if isinstance(part, Phrase) else part)
         return replace(diagnostic, message=reworded(diagnostic.message), fix=fix)
-    left = f"is {reason or 'no longer included'}"
-    message = map_parts(diagnostic.message, lambda part: left if part == LEFT_OWNERSHIP_SET else part)
+    reason_text = f"is {reason or 'no longer included'}"
+    message = map_parts(diagnostic.message, lambda part: reason_text if part == LEFT_OWNERSHIP_SET else part)
     return replace(diagnostic, message=message)
 
 
 def _merged_warning(group: Sequence[Diagnostic], why_left: Mapping[str, str]) -> Diagnostic:
     """Return one warning for several units. It has the strictest of their fixes, with a reconcile that covers all."""
-    names = sorted(str(each.unit) for each in group)
+    names = sorted(str(warning.unit) for warning in group)
     why = " or ".join(dict.fromkeys(why_left[name] for name in names))
-    left = f"{len(names)} units of {group[0].environment} are {why}"
-    message = Sentence(left, "; their teardowns wait for ", ALLOW_TEARDOWN)
+    removal = f"{len(names)} units of {group[0].environment} are {why}"
+    message = Sentence(removal, "; their teardowns wait for ", ALLOW_TEARDOWN)
     reconcile = _combined_reconcile(list(chain.from_iterable(map(_suggested_reconciles, group))))
 
     def for_several_units(part: object) -> object:
@@ -124,9 +124,9 @@ def _merged_warning(group: Sequence[Diagnostic], why_left: Mapping[str, str]) ->
             return part.for_several  # such as "them" for "it"
         return reconcile if _is_reconcile(part) else part
 
-    strictest = max(group, key=_review_needed)
+    strictest = max(group, key=_strictness)
     fix = map_parts(strictest.fix, for_several_units)
-    return replace(strictest, unit=enumerated(names, _MAX_UNITS), message=message, fix=fix)
+    return replace(strictest, unit=enumerated(names, _MAX_LISTED_UNITS), message=message, fix=fix)
 
 
 def _combined_reconcile(lines: Sequence[CommandLine]) -> CommandLine:
@@ -149,7 +149,7 @@ def _is_reconcile(part: object) -> bool:
     return isinstance(part, CommandLine) and part.name in ("reconcile", "rollback") and not part.has("dry-run")
 
 
-def _review_needed(diagnostic: Diagnostic) -> tuple[bool, bool]:
+def _strictness(diagnostic: Diagnostic) -> tuple[bool, bool]:
     """Rank a fix highest if it asks the user to read a plan first, and next if its command has --approve."""
     lines = list(_suggested_commands(diagnostic))
     return any(line.is_for_review for line in lines), any(line.has("approve") for line in lines)

@@ -154,8 +154,8 @@ def inspect(driver: Driver, unit: ResolvedUnit, context: UnitContext, receipt: R
 
 def runs_natively(driver: Driver, spec: Mapping[str, Any]) -> bool:
     """Return whether the driver supports `nyl exec`, which includes approving the next change by its digest."""
-    capable = {Capability.PLAN, Capability.DIGEST} <= driver.capabilities(spec)
-    return capable and _has_method(driver, "native")
+    has_change_digests = {Capability.PLAN, Capability.DIGEST} <= driver.capabilities(spec)
+    return has_change_digests and _has_method(driver, "native")
 
 
 def native(

@@ -38,7 +38,7 @@ from nyl.report.markdown.workflow_approvals import (
     workflow_name,
 )
 
-_LONGEST_OMISSIONS = 2_000
+_MAX_OMISSION_NOTE_LENGTH = 2_000
 
 
 def step_comment(step: StepReport, number: int) -> str:
@@ -76,7 +76,7 @@ def with_undeployed(inputs: ActionInputs, step: StepReport, process: Surrounding
     # This note lists the groups of environments that the run left out. It goes only into the comment, because the step
     # that selected the groups writes it to its own summary.
     if inputs.omitted_pipelines:
-        note = clipped(inputs.omitted_pipelines, _LONGEST_OMISSIONS)
+        note = clipped(inputs.omitted_pipelines, _MAX_OMISSION_NOTE_LENGTH)
         step = replace(step, markdown=f"{step.markdown.rstrip()}\n\n> [!NOTE]\n> {note}\n")
     return step
 
@@ -165,9 +165,9 @@ def with_resume_steps(inputs: ActionInputs, step: StepReport, process: Surroundi
     from nyl.report.markdown.deploy_steps import resume_steps
 
     [environment] = inputs.environments
-    is_promoted = bool(open_workspace(process).worktree.environments[environment].source.promotion_path)
+    receives_promotions = bool(open_workspace(process).worktree.environments[environment].source.promotion_path)
     # In a promotion's target, an approval would deploy the promotion that was rolled back.
-    if is_promoted:
+    if receives_promotions:
         return step
     units = list[WaitingUnit]()
     # Only a plan that shows the pause was made after the rollback. The digests of an earlier one are outdated.

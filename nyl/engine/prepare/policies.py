@@ -59,8 +59,8 @@ class PolicyVersion(Struct, frozen=True):
         paths = None if self.policy.files is None else _declared_files(self.policy, content)
         git_filtered_files = content.source_tree(workspace.objects, workspace.cache).filtered
         # Without `files`, the rules may be in any submodule, and the program would pass without them.
-        required = content.entries.submodules if paths is None else paths
-        request = CheckoutRequest(content, paths, filtered=git_filtered_files, inputs=required)
+        required_paths = content.entries.submodules if paths is None else paths
+        request = CheckoutRequest(content, paths, filtered=git_filtered_files, inputs=required_paths)
         # A unit can have several directories. A policy has only the main one, which is request number 0.
         return UnitCheckouts(contents={MAIN: content}, layout=SlotLayout(requests=(request,), places={MAIN: 0}))
 
@@ -101,7 +101,7 @@ class PolicySet:
     def for_execution(self, environment: Environment, unit: CheckedUnit, source: Project) -> list[PolicyVersion]:
         """Select the policies for a unit's execution. `source` is the project at the unit's source commit."""
         names = {unit.name, *unit.rendered.former_names}
-        wanted = UnitIdentity(
+        unit_identity = UnitIdentity(
             environment.name, unit.name, uid=None, api_version=unit.rendered.api_version, kind=unit.rendered.kind
         )
 
@@ -109,7 +109,7 @@ class PolicySet:
             """Return the unit's labels under its new name in `commit`, or else its labels in `source`."""
             # After a rollback or a promotion, `source` may be older than a rename.
             with self._history_lock:
-                renamed = self._history_of(environment.name).under_any_name(wanted, names, commit)
+                renamed = self._history_of(environment.name).under_any_name(unit_identity, names, commit)
             return [each.labels for each in renamed] or _labels(source, environment, names)
 
         return self._select(environment, names, kind=None, fallback_labels=labels_after_rename)
@@ -133,21 +133,23 @@ class PolicySet:
         declares no such unit, `fallback_labels(commit)` supplies the labels.
         """
         selected: list[PolicyVersion] = []
-        for version in (*(self._base or {}).values(), *self._own.values()):
-            policy = version.policy
-            declared = version.project.environments.get(environment.name, environment)
-            if not policy.selects_environment(declared.labels):
+        for candidate in (*(self._base or {}).values(), *self._own.values()):
+            policy = candidate.policy
+            its_environment = candidate.project.environments.get(environment.name, environment)
+            if not policy.selects_environment(its_environment.labels):
                 continue
             if policy.unit_labels:
-                labels = _labels(version.project, declared, names, kind) or fallback_labels(version.content.commit)
+                labels = _labels(candidate.project, its_environment, names, kind) or fallback_labels(
+                    candidate.content.commit
+                )
                 if not _may_select_unit(policy, labels):
                     continue
-            is_duplicate = any(version.identity == other.identity for other in selected)
+            is_duplicate = any(candidate.identity == other.identity for other in selected)
             # A policy that is equal in both commits runs once. Without `files` it runs in both, because its program can
             # read any file that the pull request changes.
             if policy.files is None or not is_duplicate:
-                selected.append(version)
-        return sorted(selected, key=lambda version: version.policy.name)
+                selected.append(candidate)
+        return sorted(selected, key=lambda candidate: candidate.policy.name)
 
     def _last_labels(self, environment: Environment, document: DesiredUnit, commit: str) -> _Labels:
         """Return the labels of a removed unit's last declaration on each branch that was merged into `commit`.
@@ -169,15 +171,15 @@ def policy_problems(
     """
     for policy in project.policies.values():
         environments = [project.environments[name] for name in units]
-        checked_environments = [each for each in environments if _checks_any(policy, project, each, units[each.name])]
+        affected_environments = [each for each in environments if _checks_any(policy, project, each, units[each.name])]
         try:
             _declared_files(policy, content)
         except NylError as error:
             yield from error.at(_field_location(project, policy, "/spec/files")).diagnostics
-        for environment in checked_environments:
+        for environment in affected_environments:
             if denied := admission_error(policy, environment):
                 yield from denied.at(_field_location(project, policy, "/spec/env")).diagnostics
-        if is_complete and not checked_environments and not _selects_previews(policy, project):
+        if is_complete and not affected_environments and not _selects_previews(policy, project):
             message = f"Policy {policy.name} selects no Terraform or OpenTofu unit, so it never runs."
             fix = "correct `spec.environmentSelector` and `spec.unitSelector`, or add their labels to the resources"
             yield Diagnostic(Code.POLICY_UNUSED, message, fix, Severity.WARNING, location=policy.location)

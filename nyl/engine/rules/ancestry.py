@@ -109,12 +109,12 @@ def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
     An execution is not listed if the unit has no change of its own, and runs only for a producer, drift or a retry.
     """
     undone = []
-    for name, unit in work.executions.items():
-        if tip.kinds.get(name) != unit.kind:
+    for name, execution in work.executions.items():
+        if tip.kinds.get(name) != execution.kind:
             undone.append(f"no longer declares {name}")
-        elif unit.reverted:
-            undone.append(f"reverts the change to {name} ({enumerated(unit.reverted, 3)})")
-        elif unit.unchanged_at_tip and not unit.unchanged_at_source:
+        elif execution.reverted:
+            undone.append(f"reverts the change to {name} ({enumerated(execution.reverted, 3)})")
+        elif execution.unchanged_at_tip and not execution.unchanged_at_source:
             undone.append(f"reverts the change to {name}")
     for name, kind in work.deletions.items():
         if tip.kinds.get(name) == kind:
@@ -218,16 +218,19 @@ def _missing_fields(before: object, after: object, other: object, pointer: str) 
     """Yield the JSON pointers of `missing_changes`. Mappings and lists are compared member by member."""
     if _is_same(before, after):
         return
-    in_before, in_after, in_other = map(_members, (before, after, other))
-    lacks_members = not in_before and not in_after
+    old_members, new_members, other_members = map(_members, (before, after, other))
+    both_empty = not old_members and not new_members
     # A scalar is compared as a whole. So is a change without any members, such as the addition of `tags: []`.
-    if in_before is None or in_after is None or in_other is None or lacks_members:
+    if old_members is None or new_members is None or other_members is None or both_empty:
         if _is_same(before, other):
             yield pointer
         return
-    for key in sorted({*in_before, *in_after}):
+    for key in sorted({*old_members, *new_members}):
         yield from _missing_fields(
-            in_before.get(key, _ABSENT), in_after.get(key, _ABSENT), in_other.get(key, _ABSENT), join(pointer, key)
+            old_members.get(key, _ABSENT),
+            new_members.get(key, _ABSENT),
+            other_members.get(key, _ABSENT),
+            join(pointer, key),
         )
 
 

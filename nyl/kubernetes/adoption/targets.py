@@ -104,14 +104,14 @@ def _names_by_cluster(
 ) -> dict[Destination, str]:
     """Name each cluster's target and Cluster. With several clusters, `--target eu` gives names such as `eu-prod`."""
     # A requested name may refer to an existing target, but a derived name must be new.
-    declared = (*declarations.clusters, *declarations.targets) if requested is None else ()
+    taken_names = (*declarations.clusters, *declarations.targets) if requested is None else ()
     names: dict[Destination, str] = {}
     # In-cluster always gets a name, because a new ArgoCDInstance may refer to its Cluster.
     for cluster in dict.fromkeys((*clusters, _IN_CLUSTER)):
         name = _IN_CLUSTER_NAME if cluster == _IN_CLUSTER else resource_name(cluster.name or cluster.server or "")
         if requested is not None:
             name = requested if clusters == [cluster] else resource_name(f"{requested}-{name}")
-        names[cluster] = unique_name(name, {*declared, *names.values()})
+        names[cluster] = unique_name(name, {*taken_names, *names.values()})
     return names
 
 

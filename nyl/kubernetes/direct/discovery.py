@@ -80,14 +80,14 @@ def read_capabilities(kubectl: Kubectl, recorded: Collection[str]) -> Capabiliti
 def _capabilities(version: str, results: Mapping[str, KubectlResult], recorded: Collection[str]) -> Capabilities:
     apis: set[str] = set()
     unavailable = []
-    for name, result in results.items():
-        if name != "v1" and "(ServiceUnavailable)" in result.failure:
-            unavailable.append(name)
-            apis.update(api for api in recorded if name in (api, api.rpartition("/")[0]))
+    for group_version, result in results.items():
+        if group_version != "v1" and "(ServiceUnavailable)" in result.failure:
+            unavailable.append(group_version)
+            apis.update(api for api in recorded if group_version in (api, api.rpartition("/")[0]))
             continue
         for resource in _decode(result, _Resources).resources or ():
             if resource.is_watchable:
-                apis.update((name, f"{name}/{resource.kind}"))
+                apis.update((group_version, f"{group_version}/{resource.kind}"))
     return Capabilities(version, tuple(sorted(apis)), tuple(unavailable))
 
 

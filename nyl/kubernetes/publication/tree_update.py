@@ -93,9 +93,9 @@ def tree_update(
     owned_again = {path: present.digests[path] for path in already_kept if new.owner(path)}
     changes = tree_changes(_desired_files(tree, newly_kept), {**owned, **owned_again}, present)
     still_kept = {path: already_kept[path] for path in already_kept.keys() - owned_again}
-    kept = still_kept | {path: owned[path] for path in newly_kept}
+    all_kept = still_kept | {path: owned[path] for path in newly_kept}
 
-    index = replace(_new_index(tree, changes, owner), kept=kept)
+    index = replace(_new_index(tree, changes, owner), kept=all_kept)
     writes_index = True
     if found is not None:
         index = replace(
@@ -110,9 +110,9 @@ def tree_update(
     source_errors = tree.missing_sources
     if found is not None and not source_errors:
         source_errors = tuple(_unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
-    losses = tuple(namespace_errors(old, new))
+    namespace_losses = tuple(namespace_errors(old, new))
     return TreeUpdate(
-        place, target.name, changes, index, writes_index, source_errors, tuple(sorted(newly_kept)), losses
+        place, target.name, changes, index, writes_index, source_errors, tuple(sorted(newly_kept)), namespace_losses
     )
 
 
@@ -151,12 +151,12 @@ def _unconfirmed_deletions(old_index: Index, old: TreeFiles, new: TreeFiles) -> 
     """Return the Applications, removed now or earlier, that Argo CD deletes only after a person confirms."""
     if old.application_files == new.application_files:
         return old_index.unconfirmed
-    names = set(old_index.unconfirmed)
+    unconfirmed = set(old_index.unconfirmed)
     for child in old.children:
         if child.file not in new.paths and old.needing_confirmation(child):
-            names.add(str(child))
-    deployed_names = set(map(str, new.children))
-    return tuple(sorted(names - deployed_names))
+            unconfirmed.add(str(child))
+    still_deployed = set(map(str, new.children))
+    return tuple(sorted(unconfirmed - still_deployed))
 
 
 def _desired_files(tree: RenderedTree, newly_kept: set[str]) -> DesiredFiles:
@@ -202,7 +202,7 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
     changed_or_dropped = {path for path, digest in old_sources.items() if new_sources.get(path) != digest}
     dropped_file_names = set(map(posixpath.basename, dropped_sources))
     # By default, directories are named after the group and the Release, as in `platform/web/`.
-    removed_directories = {part for path in removed for part in path.split("/")[:-1]}
+    removed_directory_names = {part for path in removed for part in path.split("/")[:-1]}
 
     def may_be_source(item: Unreadable) -> bool:
         file = item.location.file
@@ -217,7 +217,7 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
             # The document has a mistyped `apiVersion` or `kind`. If its file was moved, its name still identifies it.
             if file in changed_or_dropped:
                 return True
-            return has_declaring_kind and not removed_directories.isdisjoint(item.names)
+            return has_declaring_kind and not removed_directory_names.isdisjoint(item.names)
         # The document is well-formed but unknown to nyl, such as a Release with `apiVersion: apps/v1`.
         if not has_declaring_kind:
             return False

@@ -53,9 +53,12 @@ def write_schemas(root: Path, folder: str, kinds: UnitKinds) -> EditorFiles:
     `root` is the repository's root, and `folder` the project directory in it. Raises NYL-PATH-REFUSED or
     NYL-FILE-EXISTS.
     """
-    units = list(_installed(kinds))
+    installed_kinds = list(_installed(kinds))
     defaults = _unit_defaults(root / folder / FILE_NAME)
-    schemas = {RESOURCES_SCHEMA: resources_schema(units, defaults), SETTINGS_SCHEMA: configuration_schema(units)}
+    schemas = {
+        RESOURCES_SCHEMA: resources_schema(installed_kinds, defaults),
+        SETTINGS_SCHEMA: configuration_schema(installed_kinds),
+    }
     written = []
     for name, document in schemas.items():
         if _write_if_outdated(root, posixpath.join(folder, name), _schema_json(document)):

@@ -480,11 +480,11 @@ def _step_cost(value: Any) -> int:
 
     A shared value counts once per occurrence, because each occurrence is printed, compared and copied.
     """
-    size = values = 0
+    size = value_count = 0
     pending = [value]
     while pending:
         item = pending.pop()
-        values += 1
+        value_count += 1
         kind = item.__class__
         if kind in _NUMBERS:
             continue
@@ -499,4 +499,4 @@ def _step_cost(value: Any) -> int:
             pending.extend(item)
         if size > MAX_SIZE:
             raise _too_large()
-    return values // _SCANNED_VALUES_PER_STEP + size // _SCANNED_CHARACTERS_PER_STEP
+    return value_count // _SCANNED_VALUES_PER_STEP + size // _SCANNED_CHARACTERS_PER_STEP

@@ -136,8 +136,8 @@ def _cached_specs(
     for document in documents:
         kind = kinds[document.api_version, document.kind]
         # A spec without templates is the same in every environment, so they share its cache entry.
-        variables = environment_digest if document.templated else "-"
-        keys[document.name] = f"{document.spec_digest}:{variables}:{kind.digest}"
+        environment_key = environment_digest if document.templated else "-"
+        keys[document.name] = f"{document.spec_digest}:{environment_key}:{kind.digest}"
     cached = table.get_many(keys.values())
     specs = {name: cached[key] for name, key in keys.items() if key in cached}
     if missing := [document for document in documents if document.name not in specs]:

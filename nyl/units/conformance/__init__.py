@@ -95,8 +95,8 @@ def aftercare_problems(
     """
     trial = Trial(checkout, checkouts or {}, variables or {})
     capabilities = driver.capabilities(unit.spec)
-    plans = Capability.PLAN in capabilities
-    problems = planning_problems(cast(Plans, driver), unit, trial) if plans else []
+    can_plan = Capability.PLAN in capabilities
+    problems = planning_problems(cast(Plans, driver), unit, trial) if can_plan else []
     outcome, new_problems = _check_execution(driver, unit, trial)
     problems += new_problems
     if not isinstance(outcome, Succeeded):
@@ -106,7 +106,7 @@ def aftercare_problems(
         problems += _inspection_problems(cast(Inspects, driver), unit, trial, outcome)
     if Capability.VERIFY in capabilities:
         problems += _verification_problems(cast(Verifies, driver), unit, trial, receipt)
-    if plans and Capability.TEARDOWN in capabilities:
+    if can_plan and Capability.TEARDOWN in capabilities:
         problems += teardown_planning_problems(cast(Plans, driver), unit, trial, receipt)
     if Capability.TEARDOWN in capabilities:
         problems += _teardown_problems(cast(TearsDown, driver), unit, trial, receipt)

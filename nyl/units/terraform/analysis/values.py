@@ -110,12 +110,12 @@ def make_map(pairs: Iterable[tuple[Value, Value]]) -> dict[str, Value]:
         has_too_many_options = len(options(key)) > _MAX_COMBINATIONS
         for option in options(ANY if has_too_many_options else key):
             # If the key is `a` or `b`, neither is certain to exist. The suffix `ANY` marks both as uncertain.
-            name = text(option) + (ANY if isinstance(key, Choice) else "")
-            if is_known(name):
-                candidates[name] = [value]
+            map_key = text(option) + (ANY if isinstance(key, Choice) else "")
+            if is_known(map_key):
+                candidates[map_key] = [value]
             else:
-                candidates.setdefault(name, []).append(value)
-    return {name: values[0] if is_known(name) else either(values) for name, values in candidates.items()}
+                candidates.setdefault(map_key, []).append(value)
+    return {map_key: values[0] if is_known(map_key) else either(values) for map_key, values in candidates.items()}
 
 
 def to_set(collection: Value) -> Value:
@@ -162,10 +162,10 @@ def _or(left: Value, right: Value) -> Value:
 def _format(template: str, *arguments: Value) -> str:
     if ANY in template or "[" in template:  # `%[2]s` selects an argument by its position.
         return ANY
-    remaining = list(arguments)
+    unused_arguments = list(arguments)
 
     def verb(match: re.Match[str]) -> str:
-        argument = "%" if match[0] == "%%" else text(remaining.pop(0))
+        argument = "%" if match[0] == "%%" else text(unused_arguments.pop(0))
         return argument if match[0] in ("%%", "%s", "%v", "%d") else ANY
 
     return re.sub(r"%[^a-zA-Z%]*[a-zA-Z%]", verb, template)
@@ -176,8 +176,8 @@ def _join(separator: Value, items: Value) -> Value:
 
 
 def _coalesce(*values: Value) -> Value:
-    present = [value for value in values if value not in (None, "")]
-    return present[0] if present and is_known(present[0]) else either(present)
+    non_empty = [value for value in values if value not in (None, "")]
+    return non_empty[0] if non_empty and is_known(non_empty[0]) else either(non_empty)
 
 
 def _list_of_any_elements(*collections: Value) -> Value:
@@ -199,7 +199,7 @@ def _may_be_list_or_set(value: Value) -> bool:
     return isinstance(value, dict) and all(ANY in key or key == item for key, item in value.items())
 
 
-def _on_strings(function: Callable[..., Value]) -> Callable[..., Value]:
+def _if_all_known(function: Callable[..., Value]) -> Callable[..., Value]:
     return lambda *arguments: function(*arguments) if all(map(is_known, arguments)) else ANY
 
 
@@ -213,9 +213,9 @@ FUNCTIONS: Mapping[str, Callable[..., Value]] = {
     "!": lambda value: not value if isinstance(value, bool) else ANY,
     "&&": _and,
     "||": _or,
-    "basename": _on_strings(lambda path: posixpath.basename(path.rstrip("/")).replace(CLONE, ANY)),
+    "basename": _if_all_known(lambda path: posixpath.basename(path.rstrip("/")).replace(CLONE, ANY)),
     "coalesce": _coalesce,
-    "dirname": _on_strings(lambda path: posixpath.normpath(posixpath.dirname(path))),
+    "dirname": _if_all_known(lambda path: posixpath.normpath(posixpath.dirname(path))),
     "element": lambda items, _: any_element(items),
     "flatten": _flatten,
     "format": _format,
@@ -225,14 +225,14 @@ FUNCTIONS: Mapping[str, Callable[..., Value]] = {
     "lower": str.lower,
     "merge": lambda *maps: make_map(_pairs(maps)),
     "one": lambda items: either([any_element(items), None]),
-    "replace": _on_strings(lambda value, old, new: ANY if re.fullmatch("/.*/", old) else value.replace(old, new)),
+    "replace": _if_all_known(lambda value, old, new: ANY if re.fullmatch("/.*/", old) else value.replace(old, new)),
     "setunion": lambda *sets: to_set([value for _, value in _pairs(sets)]),
-    "split": _on_strings(lambda separator, value: ANY if CLONE in value else value.split(separator)),
+    "split": _if_all_known(lambda separator, value: ANY if CLONE in value else value.split(separator)),
     "toset": to_set,
     "tostring": lambda value: None if value is None else text(value),
-    "trimprefix": _on_strings(str.removeprefix),
+    "trimprefix": _if_all_known(str.removeprefix),
     "trimspace": str.strip,
-    "trimsuffix": _on_strings(str.removesuffix),
+    "trimsuffix": _if_all_known(str.removesuffix),
     "upper": str.upper,
     **dict.fromkeys(("nonsensitive", "pathexpand", "sensitive", "tomap"), lambda value: value),
     **dict.fromkeys(("compact", "concat", "distinct", "reverse", "sort", "tolist", "values"), _list_of_any_elements),
