@@ -178,7 +178,7 @@ def _connect(path: Path) -> "sqlite3.Connection":
     except sqlite3.DatabaseError as error:
         if isinstance(error, sqlite3.OperationalError):  # locked, read-only or full: the file itself may be fine
             raise
-        path.unlink(missing_ok=True)
+        path.unlink(missing_ok=True)  # The file is corrupt, so start with an empty one.
         return _open_database(path)
 
 

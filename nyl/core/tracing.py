@@ -130,7 +130,7 @@ def _masker() -> "Masker":
 
 
 def _masked(text: str, masker: "Masker") -> str:
-    """Mask the known secrets, and each URL's user and query."""
+    """Mask the known secrets, and each URL's user and query, as in `https://***@example.com/chart?***`."""
     from nyl.core.masking import MASK
 
     text = re.sub(r"(?<=://)[^/\s]+@", f"{MASK}@", masker.mask(text))

@@ -198,6 +198,7 @@ class TreeListing(Mapping[str, TreeEntry]):
         if not parts:
             parts = {b"\t"}  # Every record has a tab, so all are candidates.
         rarest = min(parts, key=lambda part: self._listing.count(part, offset, end_offset))
+        # Yield each record that contains the rarest part, and continue the search after that record.
         while (hit := self._listing.find(rarest, offset, end_offset)) >= 0:
             yield self._path(self._record_around(hit))
             offset = self._listing.index(b"\0", hit) + 1

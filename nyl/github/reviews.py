@@ -118,7 +118,7 @@ def reviewers(history: Iterable[Review], environment: str, attempt: int) -> Revi
     approved = _approvals(history, environment)
     names = tuple(dict.fromkeys(review.user for review in approved if review.user is not None))
     has_deleted_account = any(review.user is None for review in approved)
-    approver_count = len(names) + (1 if has_deleted_account else 0)
+    approver_count = len(names) + (1 if has_deleted_account else 0)  # Deleted accounts cannot be told apart.
     if attempt > 1 and approver_count > 1:
         return Reviewers(names, f"GitHub does not report which of several users approved attempt {attempt} of the run")
     if has_deleted_account and not names:

@@ -5,8 +5,9 @@ teardown. `quieted` leaves one warning, with one command for all three:
 
     3 units of dev are no longer declared; their teardowns wait for --allow-teardown
 
-Messages and fixes are strings that remember their parts, which `parts_of` yields and `map_parts` replaces. A part is a
-plain string, a suggested `CommandLine`, or a `Phrase`, which has different wordings for JSON, people and workflows.
+A diagnostic has a message, and a `fix` that says what to do. Both are strings that remember their parts, which
+`parts_of` yields and `map_parts` replaces. A part is plain text, a suggested `CommandLine`, or a `Phrase`. A phrase has
+different wordings for JSON, people and workflows, and `reworded` returns the one for people.
 
 This applies to terminals, comments and the status page. JSON and piped output keep every warning and its wording,
 because scripts depend on them.
@@ -62,10 +63,11 @@ def _quieted_section(section: EnvironmentReport) -> EnvironmentReport:
         if unit is None:
             return False
         if diagnostic.code is Code.TEARDOWN_PENDING:
-            # The unit only waits for a removed consumer's teardown, and that teardown is the one to decide about.
+            # If the unit only waits until a removed consumer is torn down, the user decides about that consumer.
             return unit.cause is Cause.LEAVING_CONSUMER
         return diagnostic.code is Code.UNIT_RELEASED and unit.verdict is Result.RELEASED
 
+    # `with_single_fixes` shortens a fix to `see CODE` if another diagnostic already explains what to do.
     kept = (each for each in with_single_fixes(section.diagnostics) if not repeats_rows(each))
     diagnostics = tuple(_with_merged_removals(kept, why_left, units))
     return replace(section, diagnostics=tuple(map(_with_fix_for_people, diagnostics)))
@@ -86,7 +88,8 @@ def _with_merged_removals(
 
     Yield the other diagnostics without duplicates, and with their messages reworded for people.
     """
-    # The warnings to merge share the key "removals". Any other diagnostic is its own key, which groups its duplicates.
+    # The warnings to merge form one group, under the key "removals". Any other diagnostic is its own key, so its group
+    # has only its duplicates, and is yielded once.
     groups: dict[Diagnostic | str, list[Diagnostic]] = {}
     for diagnostic in diagnostics:
         is_removal = LEFT_OWNERSHIP_SET in parts_of(diagnostic.message) and any(_suggested_reconciles(diagnostic))
@@ -102,8 +105,9 @@ def _with_merged_removals(
 
 
 def _with_message_for_people(diagnostic: Diagnostic, reason: str | None) -> Diagnostic:
-    """Replace "left the ownership set" in a message with the unit's `reason`, such as "is disabled"."""
-    if diagnostic.code is Code.PLAN_UNITS_LEAVING:  # This lists several units, so use its own wording for people.
+    """Replace "left the ownership set" in a message with "is" and the unit's `reason`, as in "is disabled"."""
+    if diagnostic.code is Code.PLAN_UNITS_LEAVING:
+        # This warning lists all removed units, so it has no single reason. Its phrases become plain text for people.
         fix = map_parts(diagnostic.fix, lambda part: reworded(part) if isinstance(part, Phrase) else part)
         return replace(diagnostic, message=reworded(diagnostic.message), fix=fix)
     reason_text = f"is {reason or 'no longer included'}"
@@ -112,7 +116,7 @@ def _with_message_for_people(diagnostic: Diagnostic, reason: str | None) -> Diag
 
 
 def _merged_warning(group: Sequence[Diagnostic], why_left: Mapping[str, str]) -> Diagnostic:
-    """Return one warning for several units. It has the strictest of their fixes, with a reconcile that covers all."""
+    """Return one warning for several units. It takes the strictest fix, and extends its reconcile to all of them."""
     names = sorted(str(warning.unit) for warning in group)
     why = " or ".join(dict.fromkeys(why_left[name] for name in names))
     removal = f"{len(names)} units of {group[0].environment} are {why}"
@@ -131,6 +135,7 @@ def _merged_warning(group: Sequence[Diagnostic], why_left: Mapping[str, str]) ->
 
 def _combined_reconcile(lines: Sequence[CommandLine]) -> CommandLine:
     """Return one reconcile with the options of all `lines`. --allow-teardown replaces each --allow-teardown-of."""
+    # An option is a pair of name and value, such as `("allow-teardown-of", "db")`.
     options = dict.fromkeys(option for line in lines for option in line.options)
     allows_all = any(line.has("allow-teardown") for line in lines)
     kept = tuple(option for option in options if not (allows_all and option[0] == "allow-teardown-of"))

@@ -1,5 +1,7 @@
 """Call a driver and convert any result or exception to a masked outcome.
 
+For example, if the driver raises an exception, `execute` returns `Uncertain`, and `plan` returns `Failed`.
+
 A context without a deadline gets one from the unit's timeout. Warnings are collected in `context.warnings`.
 """
 

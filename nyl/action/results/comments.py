@@ -4,7 +4,8 @@ Suppose that a reconcile of `staging` stops for an approval. `with_undeployed` w
 `with_approval_steps` explains how to approve. `step_comment` then returns the text to post.
 
 Each `with_*` function returns a changed `StepReport`. Its `markdown` is the pull request comment, its `summary` is the
-job summary, and its `report` has the command's diagnostics. A `document` is the command's whole JSON report.
+job summary, and its `report` has the command's diagnostics. A `document` is the command's whole JSON report, with a
+`section` for each environment. The *plan file* is the JSON report of an earlier plan step.
 
 `inputs.operation` is the step's nyl command, such as `plan`. `inputs.operation_name` is the *operation* that a person
 has selected in the `nyl-operate` workflow, such as `rollback`.
@@ -73,8 +74,8 @@ def with_undeployed(inputs: ActionInputs, step: StepReport, process: Surrounding
     """Name the environments that this run does not deploy. `stops_job` is whether the step fails its job."""
     if stops_job and (alert := later_stages_alert(inputs, process)):
         step = with_alert(step, alert)
-    # This note lists the groups of environments that the run left out. It goes only into the comment, because the step
-    # that selected the groups writes it to its own summary.
+    # `omitted_pipelines` is a note about the groups of environments that the run left out. It goes only into the
+    # comment, because the step that selected the groups writes it to its own summary.
     if inputs.omitted_pipelines:
         note = clipped(inputs.omitted_pipelines, _MAX_OMISSION_NOTE_LENGTH)
         step = replace(step, markdown=f"{step.markdown.rstrip()}\n\n> [!NOTE]\n> {note}\n")
@@ -130,7 +131,7 @@ def with_approval_steps(
 ) -> StepReport:
     """Explain how to approve the waiting units, and print a workflow notice for each environment that has some.
 
-    Also add the units' plans that the report lacks, from the report of the earlier plan step (the input `plan-file`).
+    Also add the units' plans that the report lacks, from the plan file.
     """
     if not _has_waiting_units(document):
         return step
@@ -161,16 +162,16 @@ def _print_approval_notice(url: str, environment: str, waiting: Sequence[Waiting
 
 
 def with_resume_steps(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
-    """Explain how to end the pause of the step's only environment, with the digests that it may need."""
+    """Explain how to end the pause of the step's only environment, and which change digests to approve with it."""
     from nyl.report.markdown.deploy_steps import resume_steps
 
     [environment] = inputs.environments
     receives_promotions = bool(open_workspace(process).worktree.environments[environment].source.promotion_path)
-    # In a promotion's target, an approval would deploy the promotion that was rolled back.
+    # The instructions suggest `nyl-approve`, which here would deploy the rolled-back promotion again. Omit them.
     if receives_promotions:
         return step
     units = list[WaitingUnit]()
-    # Only a plan that shows the pause was made after the rollback. The digests of an earlier one are outdated.
+    # A plan file without the pause was made before the rollback. Its digests are outdated, so they are left out.
     if inputs.plan_file and planned_section(inputs).pause is not None:
         units += paused_units(planned_units(inputs, with_plan_texts=True)[environment])
     instructions = resume_steps(environment, units, markdown_context(process.environ))
@@ -197,8 +198,7 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     """Extend the summary of the operation `deploy` or `rollback`, which deploys a chosen commit to one environment.
 
     The operation has two steps. The plan's summary tells the reviewers what they approve, and the reconcile's explains
-    how to approve waiting units. Both can end with two notes: which later deployment will replace the commit, and that
-    later environments may still have waiting jobs.
+    how to approve waiting units. Both can end with a note on the commit's lifetime, and one on later environments.
     """
     from nyl.action.stages.stage_facts import later_environments
     from nyl.report.markdown.deploy_steps import duration_note, later_stages_note, plan_note, result_steps
@@ -211,13 +211,15 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     context = markdown_context(process.environ)
     is_plan = inputs.operation is Operation.PLAN
 
-    # A pause keeps the commit deployed, so `duration_note` then does not warn about the next merge. A rollback that
-    # stops before its first change has no pause yet, but the run that continues it starts one.
+    # The first note says how long the commit stays deployed, such as until the next merge. That warning is omitted if
+    # a pause may keep the commit deployed: either the report announces a pause, or the reconcile is unfinished. An
+    # unfinished rollback may have no pause yet, but the run that continues it starts one.
     is_unfinished_reconcile = not is_plan and document["exit"] != Exit.OK
     may_pause = is_unfinished_reconcile or has_pause_alert(step, Severity.WARNING)
     closing_notes = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)
+    # The second note asks to reject the waiting jobs that would deploy the bad release to later environments, because
+    # a rollback does not stop them. Every plan gets it, and so does a reconcile that is a rollback or reports a pause.
     may_be_rollback = is_plan or inputs.is_rollback or "pause" in section
-    # A rollback does not stop the jobs that would deploy the bad release to later environments.
     if may_be_rollback:
         later = later_environments(workspace, environment, process)
         closing_notes = joined([closing_notes, later_stages_note(later)])

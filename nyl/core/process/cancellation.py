@@ -129,6 +129,7 @@ class WorkerPool:
             while len(results) < len(jobs):
                 self._current_job, finished_task = self._next_job(unstarted, results.keys())
                 try:
+                    # Run the job until its next `yield`. `finished_task` is None if this starts the job.
                     if self._current_job not in results:  # Ignore a task that ends after its job has returned.
                         jobs[self._current_job].send(finished_task)
                 except StopIteration as end:

@@ -1,13 +1,14 @@
 """Load the policies that are in force, select them for a unit, and validate their declarations.
 
 Policies come from the checked-out commit and not from a unit's source commit, so that a rollback is checked with
-today's rules. A second commit, the "base", can add policies: the base branch of a pull request, or the default branch
-if the checked-out commit lacks its tip.
+today's rules. The policies of a second commit, the "base", apply too. For a pull request, that is the tip of its base
+branch. Otherwise, it is the tip of the default branch, if the checked-out commit does not contain that tip.
 
 Suppose that a policy selects the units labelled `tier: data`, and a pull request removes that label from `db`. Each
 commit's policies select by that commit's labels, so the base's policy still checks `db`.
 
 `PolicySet` loads and selects the policies, and `PolicyVersion.place` provides the files with which each program runs.
+Separately, `policy_problems` validates the declarations.
 """
 
 import re
@@ -58,10 +59,11 @@ class PolicyVersion(Struct, frozen=True):
         content = self.content
         paths = None if self.policy.files is None else _declared_files(self.policy, content)
         git_filtered_files = content.source_tree(workspace.objects, workspace.cache).filtered
-        # Without `files`, the rules may be in any submodule, and the program would pass without them.
+        # The program must not start without its rules, because it could then pass. If the policy lists no `files`, the
+        # rules may be in any submodule, so all submodules are required.
         required_paths = content.entries.submodules if paths is None else paths
         request = CheckoutRequest(content, paths, filtered=git_filtered_files, inputs=required_paths)
-        # A unit can have several directories. A policy has only the main one, which is request number 0.
+        # `UnitCheckouts` supports several directories. A policy needs only `MAIN`, which is `requests[0]`.
         return UnitCheckouts(contents={MAIN: content}, layout=SlotLayout(requests=(request,), places={MAIN: 0}))
 
 
@@ -90,7 +92,7 @@ class PolicySet:
     def changes(self) -> PolicyChanges | None:
         """How the checked-out commit's policies differ from those of the base, if they do."""
         own = self._own
-        base = self._own if self._base is None else self._base
+        base = self._own if self._base is None else self._base  # Without a base, nothing differs.
         changes = PolicyChanges(
             added=tuple(sorted(own.keys() - base.keys())),
             changed=tuple(sorted(name for name in own.keys() & base if own[name].identity != base[name].identity)),
@@ -106,8 +108,9 @@ class PolicySet:
         )
 
         def labels_after_rename(commit: str) -> _Labels:
-            """Return the unit's labels under its new name in `commit`, or else its labels in `source`."""
-            # After a rollback or a promotion, `source` may be older than a rename.
+            """Return the labels of a unit that the policy's `commit` does not declare under any of `names`."""
+            # After a rollback or a promotion, `commit` may have renamed the unit since `source`. Use the labels under
+            # its new name, or else its labels in `source`.
             with self._history_lock:
                 renamed = self._history_of(environment.name).under_any_name(unit_identity, names, commit)
             return [each.labels for each in renamed] or _labels(source, environment, names)
@@ -117,7 +120,7 @@ class PolicySet:
     def for_teardown(self, environment: Environment, document: DesiredUnit) -> list[PolicyVersion]:
         """Select the policies for a recorded unit's teardown."""
         last_labels = partial(self._last_labels, environment, document)
-        # After a change of kind, the labels under this name belong to the unit's successor.
+        # Match the kind too. After a change of kind, the declaration with this name is that of another unit.
         return self._select(environment, {document.unit.name}, kind=document.unit.kind, fallback_labels=last_labels)
 
     def _select(
@@ -135,6 +138,7 @@ class PolicySet:
         selected: list[PolicyVersion] = []
         for candidate in (*(self._base or {}).values(), *self._own.values()):
             policy = candidate.policy
+            # Use the environment's labels from the policy's commit, if that commit declares the environment.
             its_environment = candidate.project.environments.get(environment.name, environment)
             if not policy.selects_environment(its_environment.labels):
                 continue
@@ -167,13 +171,13 @@ def policy_problems(
 ) -> Iterator[Diagnostic]:
     """Validate a project's policies. `units` has the units of each environment that is being validated.
 
-    `is_complete` means that these are all environments of the project. Only then is an unused policy reported.
+    `is_complete` means that `units` has all the project's environments. Only then is an unused policy reported.
     """
     for policy in project.policies.values():
         environments = [project.environments[name] for name in units]
         affected_environments = [each for each in environments if _checks_any(policy, project, each, units[each.name])]
         try:
-            _declared_files(policy, content)
+            _declared_files(policy, content)  # raises if a glob matches no file
         except NylError as error:
             yield from error.at(_field_location(project, policy, "/spec/files")).diagnostics
         for environment in affected_environments:
@@ -225,11 +229,11 @@ def _labels(project: Project, environment: Environment, names: Collection[str], 
 
 
 def _declared_files(policy: Policy, content: Content) -> tuple[str, ...]:
-    """Return the files that a policy lists. Raises NYL-SOURCE-INPUT, because missing rules could count as a pass."""
+    """Return the files that a policy lists. Raises NYL-SOURCE-INPUT if one of its globs matches no file."""
     for glob in policy.files or ():
         is_exclusion = content.excluded_by(glob) is not None  # such as `!*.md`
         if not is_exclusion:
-            content.match(glob)  # raises if the glob matches no file
+            content.match(glob)  # Fail here, because a policy whose rules are missing could pass.
     return tuple(sorted(content.selected_paths(policy.files or ())))
 
 

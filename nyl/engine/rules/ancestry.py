@@ -1,12 +1,12 @@
 """Keep a run from acting on a source commit that is behind its branch, or behind the deployed commit.
 
-The *tip* is the newest commit of the branch. If one commit removes `cache` and the tip restores it, a late job for the
-first commit must not tear `cache` down. `undone_work` lists such work, and `superseded_error` stops the run.
-`reverted_changes` finds the files and fields that the tip has reverted.
+Behind the branch: if one commit removes `cache` and the *tip*, the branch's newest commit, restores it, a late job for
+the first commit must not tear `cache` down. `reverted_changes` finds the files and fields that the tip has reverted,
+`undone_work` lists the work that the tip undoes, and `superseded_error` then stops the run.
 
-A person may also deploy an older commit on purpose. If a hotfix branched off before `cache` was added, it lacks `cache`
-but never removed it. `keeps_unit` then *spares* the unit: it is retained instead of torn down, until
-`removes_spared_unit` finds a commit that does remove it.
+Behind the deployed commit: a person may deploy an older commit on purpose. If a hotfix branched off before `cache` was
+added, it lacks `cache` but never removed it. `keeps_unit` then *spares* the unit: it is retained instead of torn down,
+until `removes_spared_unit` finds a commit that does remove it.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
@@ -46,17 +46,20 @@ class UnitVersion(Struct, frozen=True):
     spec: Mapping[str, Any] = {}
     """The fields that count in the execution key, with unresolved references."""
     files: Mapping[tuple[str, str], tuple[str, bool]] = {}
-    """(A file's source field, or "" for the source commit; its path) -> (its digest, whether it is executable)."""
+    """Maps `(source_field, path)` to `(digest, is_executable)`.
+
+    `source_field` is the spec field that supplies the file, such as `/source`, or "" for a file of the commit itself.
+    """
 
 
 class Execution(Struct, frozen=True):
-    """A unit that would run. It is *unchanged* in a commit that has the spec and files of its last success."""
+    """A unit that would run. It is *unchanged* at a commit if its spec and files there equal the deployed ones."""
 
     kind: Kind
     unchanged_at_source: bool
     unchanged_at_tip: bool
     reverted: tuple[str, ...] = ()
-    """The files and fields that the run would change, and that the tip has in an earlier version."""
+    """The files and fields that the run would change, and that the tip has restored to an earlier version."""
 
 
 class PendingWork(Struct, frozen=True):
@@ -70,12 +73,13 @@ class PendingWork(Struct, frozen=True):
 
 
 class TipUnits(Struct, frozen=True):
-    """The declarations at the tip, or at a newer commit that was the tip before."""
+    """The units that the tip declares, or that a former tip declares if it is newer than the source commit."""
 
     kinds: Mapping[str, Kind]
     former_names: Set[str] = frozenset()
+    """The old names of the units that were renamed after the source commit."""
     retained: Set[str] = frozenset()
-    """The leaving units whose newest declaration has `deletionPolicy: Retain`."""
+    """The removed units whose newest declaration has `deletionPolicy: Retain`."""
 
 
 def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward_only: bool) -> bool:
@@ -106,7 +110,7 @@ def removes_spared_unit(relation: Relation, is_changed: Callable[[], bool]) -> b
 def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
     """Describe the work that the tip undoes, in phrases such as "declares cache again".
 
-    An execution is not listed if the unit has no change of its own, and runs only for a producer, drift or a retry.
+    A unit that runs only because of a producer, drift or a retry has no change of its own that the tip could revert.
     """
     undone = []
     for name, execution in work.executions.items():
@@ -220,7 +224,7 @@ def _missing_fields(before: object, after: object, other: object, pointer: str) 
         return
     old_members, new_members, other_members = map(_members, (before, after, other))
     both_empty = not old_members and not new_members
-    # A scalar is compared as a whole. So is a change without any members, such as the addition of `tags: []`.
+    # Compare the values as a whole if one is a scalar, or if there are no members to compare, as after adding `[]`.
     if old_members is None or new_members is None or other_members is None or both_empty:
         if _is_same(before, other):
             yield pointer

@@ -3,6 +3,8 @@
 Suppose that a commit deletes the file of `cache`. `decide_lifecycle` changes its state from ACTIVE to DELETING, and
 back if the file is restored before the teardown starts. The other functions record or query a deletion's progress.
 
+A `document` is the unit's record in nyl's state, and `document.lifecycle` is one of:
+
     ACTIVE    in the ownership set. Becomes DELETING if it leaves or changes its kind, or through `nyl teardown`.
     DELETING  `document.deletion` says why. Ends with the deletion of its record, or becomes RETAINED.
     RETAINED  a tombstone. Becomes ACTIVE if it is declared again with the same kind.
@@ -93,6 +95,8 @@ def decide_lifecycle(document: DesiredUnit, owned: Kind | None, effect: LeavingE
 def _decide_active(
     document: DesiredUnit, effect: LeavingEffect, *, is_declared: bool, is_same_kind: bool
 ) -> LifecycleTransition:
+    # A unit that was never created, or was torn down, has nothing to delete. It can change its kind, and is forgotten
+    # if it leaves.
     has_incarnation = document.unit.uid is not None
     if is_same_kind or (is_declared and not has_incarnation):
         return LifecycleTransition(LifecycleChange.KEPT, document)
@@ -154,7 +158,7 @@ def is_permitted(document: DesiredUnit) -> bool:
 
 
 def with_successor(move: LifecycleTransition, successor: str | None) -> LifecycleTransition:
-    """Record a leaving unit's *successor*: a declared unit that appears to manage the same resources.
+    """Add a *successor* to the transition `move`: a declared unit that appears to manage the leaving unit's resources.
 
     Suppose that `db` is renamed to `store` without `movedFrom`. The teardown of `db` would destroy the resources of
     `store`, so --allow-teardown skips it. The name is stored, because later runs cannot detect that `store` was new.
@@ -186,11 +190,15 @@ def mark_pending(document: DesiredUnit) -> DesiredUnit:
 
 
 def without_teardown(document: DesiredUnit) -> DesiredUnit:
-    """Return a document as it was before its teardown was requested or started. A hold is kept."""
+    """Return a document as it was before its teardown was requested or started.
+
+    A hold that is in force (`document.hold`) is kept. A request to hold the unit after its teardown (`deletion.hold`)
+    is dropped.
+    """
     deletion = document.deletion
     assert deletion is not None
-    # A declared unit's teardown has the reason REPLACE, or with `nyl teardown --all`, DECOMMISSION and `deletion.hold`.
-    # That flag asks for a hold after the teardown, whereas `document.hold` is a hold that is already in force.
+    # The reason shows whether the unit was still declared. `nyl teardown` of such a unit records REPLACE.
+    # `nyl teardown --all` records DECOMMISSION, and marks the declared units with `deletion.hold`.
     is_decommission_of_declared = deletion.reason is DeletionReason.DECOMMISSION and deletion.hold
     is_teardown_of_declared = deletion.reason is DeletionReason.REPLACE or is_decommission_of_declared
     if deletion.reason in _CAUSED_BY_SOURCE:
@@ -200,13 +208,17 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
     elif is_teardown_of_declared:
         restored = mark_active(document)
     else:
-        # `nyl teardown` was run on a tombstone. `mark_active` clears `hold` and `twin`, which `mark_retained` keeps.
+        # `nyl teardown` was run on a tombstone, so it becomes one again. `mark_active` only serves to clear `hold` and
+        # `twin` (a Command's counterpart of a successor), which `mark_retained` would keep.
         restored = mark_retained(mark_active(document), document.spared_since)
     return apply_hold(restored, document.hold) if document.hold else restored
 
 
 def without_teardown_condition(observed: ObservedUnit) -> ObservedUnit:
-    """Clear a teardown's condition. Earlier nyl versions recorded one if a refused claim kept it from starting."""
+    """Clear the unit's condition if it belongs to a teardown, and keep one that belongs to an execution.
+
+    In state from earlier nyl releases, even a teardown that never started can have a condition.
+    """
     is_teardown = observed.condition is not None and observed.condition.work is Work.TEARDOWN
     return replace(observed, condition=None) if is_teardown else observed
 

@@ -139,6 +139,7 @@ def _reject_if_others_change(choice: TargetChoice, existing: Sequence[EffectiveT
     adds_instance = any(item["kind"] == "ArgoCDInstance" for item in choice.resources)
     other_targets = [target.target for target in existing if target.name != choice.name]
     for other in other_targets:
+        # A selector matches if all its labels are among the groups' labels, so an empty one matches every group.
         selects_new_groups = other.match_labels.items() <= choice.labels.items()
         if selects_new_groups:
             reason = f"The target {other.name} would deploy it too, because it selects the same groups."

@@ -132,7 +132,7 @@ class _TargetValidator:
         self._declarations = declarations
         self._own_url = own_url
         self._problems = problems
-        self._declarations_valid = not len(problems)
+        self._declarations_valid = not len(problems)  # So far, it has only the errors of the declarations.
         self.warnings: list[Diagnostic] = []
         self.applications: list[NamedApplication] = []
         self.app_projects: list[TargetProject] = []

@@ -83,6 +83,7 @@ def _capabilities(version: str, results: Mapping[str, KubectlResult], recorded: 
     for group_version, result in results.items():
         if group_version != "v1" and "(ServiceUnavailable)" in result.failure:
             unavailable.append(group_version)
+            # For `apps/v1`, keep that entry and its kinds, such as `apps/v1/Deployment`.
             apis.update(api for api in recorded if group_version in (api, api.rpartition("/")[0]))
             continue
         for resource in _decode(result, _Resources).resources or ():

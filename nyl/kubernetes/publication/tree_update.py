@@ -3,7 +3,9 @@
 The tree's index, `_nyl/index.json`, lists the files that nyl owns and the source files that they were rendered from.
 For example, after the Release `web` is deleted, the update removes the files of `web` that the index lists.
 
-If Argo CD must run delete hooks for `web`, the files of `web` stay. The index then lists them as *kept*, not owned.
+Argo CD syncs each Release through an Application, and the Applications through a parent Application, the *catalog*.
+If `web` has delete hooks, Argo CD reads them from the branch while it deletes the Application. The files of `web`
+therefore stay, and the index lists them as *kept* instead of owned.
 
 Call `tree_update` to plan, and `TreeUpdate.check` before writing. The check also protects against accidental removals:
 if `web` only seems deleted because its `apiVersion` has a typo, the update is rejected.
@@ -31,7 +33,7 @@ from nyl.project.unreadable import Unreadable, UnreadableCause
 _REMOTE_PREFIX = re.compile(r"^@git/.*?@[0-9a-f]{40,64}/")
 """Matches `@git/<url>@<commit>/`, which precedes the path of another repository's file in an index's inputs."""
 _DECLARING_KINDS = frozenset({"Release", "ApplicationGroup"})
-"""The kinds that declare manifests."""
+"""The kinds of the source documents from which manifests are rendered."""
 
 
 class TreeUpdate(Struct, frozen=True):
@@ -87,14 +89,17 @@ def tree_update(
     new = TreeFiles.rendered(tree)
     old = TreeFiles(owned.keys(), read, found.publication.prefix if found else "")
 
-    newly_kept = outliving_files(old, new)
+    # Decide which files are written, removed or kept.
+    newly_kept = outliving_files(old, new)  # the files of removed Applications that have delete hooks
     already_kept = _remaining_kept_files(found, present)
-    # If an Application syncs a kept file's directory again, it must not deploy that file. Own it to remove it.
+    # If an Application (`new.owner`) syncs a kept file's directory again, it would deploy that file. Treat the file as
+    # owned, so that the update removes or overwrites it.
     owned_again = {path: present.digests[path] for path in already_kept if new.owner(path)}
     changes = tree_changes(_desired_files(tree, newly_kept), {**owned, **owned_again}, present)
     still_kept = {path: already_kept[path] for path in already_kept.keys() - owned_again}
     all_kept = still_kept | {path: owned[path] for path in newly_kept}
 
+    # Build the index. The existing one stays if the tree is unchanged, even if the source commit is new.
     index = replace(_new_index(tree, changes, owner), kept=all_kept)
     writes_index = True
     if found is not None:
@@ -107,6 +112,7 @@ def tree_update(
             index = found
             writes_index = False
 
+    # Collect the errors that `TreeUpdate.check` raises.
     source_errors = tree.missing_sources
     if found is not None and not source_errors:
         source_errors = tuple(_unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
@@ -136,9 +142,9 @@ def _remaining_kept_files(index: Index | None, present: ExistingFiles) -> dict[s
 
 
 def _last_applications(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
-    """If the new tree has no workload Applications, return those that it had last. A teardown waits for them.
+    """If the new tree has no `children` (Applications other than the catalog), return the last ones that it had.
 
-    The workload Applications, or `children`, are all except the catalog, which is their parent.
+    Argo CD may still be deleting them, so a later teardown waits for them.
     """
     # A tree has at most one catalog, so a second file must be a child. Counting files avoids parsing them.
     has_children = len(new.application_files) > 1 or bool(new.children)
@@ -160,7 +166,7 @@ def _unconfirmed_deletions(old_index: Index, old: TreeFiles, new: TreeFiles) -> 
 
 
 def _desired_files(tree: RenderedTree, newly_kept: set[str]) -> DesiredFiles:
-    """Return the rendered files, and the exceptions for kept files and state files (values for Releases' inputs)."""
+    """Return the rendered files, and the exceptions for kept files and for state files, which hold input values."""
     digests = {path: facts.sha256 for path, facts in tree.files.items()}
     non_manifests = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
     return DesiredFiles(
@@ -184,7 +190,7 @@ def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | Non
         owner,
         tree.project,
         # With these records, the next run can reuse unchanged Releases. It trusts them only if the index matches the
-        # digest in a receipt, and only a unit has a receipt.
+        # digest in a unit's receipt, so they are omitted if no unit publishes the tree.
         releases=tree.records() if owner else {},
     )
 
@@ -214,9 +220,10 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
             # Compare file names too, because the commit that put the file into LFS may also have moved it.
             return item.cause is UnreadableCause.LFS and posixpath.basename(file) in dropped_file_names
         if item.cause is UnreadableCause.ENVELOPE:
-            # The document has a mistyped `apiVersion` or `kind`. If its file was moved, its name still identifies it.
+            # The document has a mistyped `apiVersion` or `kind`.
             if file in changed_or_dropped:
                 return True
+            # Its file may also have moved, so compare its name with the directories that lose files.
             return has_declaring_kind and not removed_directory_names.isdisjoint(item.names)
         # The document is well-formed but unknown to nyl, such as a Release with `apiVersion: apps/v1`.
         if not has_declaring_kind:

@@ -70,6 +70,7 @@ def write_schemas(root: Path, folder: str, kinds: UnitKinds) -> EditorFiles:
         file = next((name for name in _TAPLO if os.path.lexists(root / name)), _TAPLO[0])
         settings.append((file, SETTINGS_SCHEMA, _taplo_settings(folder)))
     missing = {}
+    # `file` is relative to the repository root. `schema` and `name` are relative to the project directory.
     for file, schema, text in settings:
         name = os.path.relpath(root / file, root / folder)
         if _create_if_missing(root, file, text):

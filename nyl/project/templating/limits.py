@@ -491,7 +491,7 @@ def _step_cost(value: Any) -> int:
         if kind in _STRINGS:
             size += len(item)
         elif kind in _MAPPINGS:
-            size += 2 * len(item)
+            size += 2 * len(item)  # a key and a value per entry
             pending.extend(item)
             pending.extend(item.values())
         elif kind in _LISTS:

@@ -1,11 +1,13 @@
 """The conformance suite for built-in and third-party drivers. Each function returns the problems that it finds.
 
-unit = ResolvedUnit("dev", "disk", "MyKind", {"size": 1}, {}, timedelta(minutes=1))
-assert driver_problems(MyDriver(), [unit.spec]) == ()
-assert execution_problems(MyDriver(), unit, tmp_path) == ()
-assert aftercare_problems(MyDriver(), unit, tmp_path) == ()
-assert interruption_problems(MyDriver(), unit, tmp_path) == ()
-assert secret_problems(MyDriver(), unit, tmp_path, {"TOKEN": "not-for-everyone"}) == ()
+Call them from a driver's tests:
+
+    unit = ResolvedUnit("dev", "disk", "MyKind", {"size": 1}, {}, timedelta(minutes=1))
+    assert driver_problems(MyDriver(), [unit.spec]) == ()
+    assert execution_problems(MyDriver(), unit, tmp_path) == ()
+    assert aftercare_problems(MyDriver(), unit, tmp_path) == ()
+    assert interruption_problems(MyDriver(), unit, tmp_path) == ()
+    assert secret_problems(MyDriver(), unit, tmp_path, {"TOKEN": "not-for-everyone"}) == ()
 
 The functions that run a unit share these parameters:
 

@@ -94,7 +94,7 @@ def _check_step(test: _InterruptionTest, step: TrialStep) -> list[str]:
 def _inject_faults(
     test: _InterruptionTest, step: TrialStep, open_sandbox: Callable[[], AbstractContextManager[Trial]]
 ) -> list[str]:
-    """Run a step repeatedly, with each fault in its first tool call, then with each in its second, and so on."""
+    """Run a step once per fault and tool call: every fault in the first call, then in the second, and so on."""
     problems: list[str] = []
     tested_programs: set[str] = set()
     faults = [fault for fault in ToolFault if test.tried(step.name, fault)]

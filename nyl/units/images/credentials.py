@@ -167,7 +167,7 @@ def _parse_auth_entry(entry: object) -> Credentials | None:
 
 
 def _run_helper(helper: str, key: str, context: ExecutionContext) -> Credentials | None:
-    """Query a credential helper, which reads the registry name from stdin."""
+    """Query a credential helper. It reads the registry name from stdin, so a shell pipes the name to it."""
     script = 'printf %s "$2" | exec "docker-credential-$1" get'
     result = context.run(["/bin/sh", "-c", script, "sh", helper, key], capture_stdout=True)
     if result.exit_code != 0:

@@ -5,11 +5,13 @@ nyl evaluates `file("${var.stage}.json")` without running Terraform, to find the
 
 A value is JSON-like data that describes everything an expression can evaluate to:
 
-* `ANY` is an unknown value. Inside a string it stands for unknown text.
+* `ANY` is an unknown value. It is a character, so it can also stand for the unknown part of a string.
 * A `Choice` is one of several values. The empty choice is the result of an expression that fails.
 * A set is a dict that maps each item to itself.
 * A dict key that contains `ANY` stands for any number of elements, so `{ANY: item}` is a list of unknown length.
 * A callable is an object whose attributes are evaluated on demand, such as `local`.
+
+To evaluate a call, pass its entry in `FUNCTIONS` to `apply`, which calls it with each alternative of the arguments.
 """
 
 import itertools
@@ -44,7 +46,8 @@ def options(value: Value) -> tuple[Value, ...]:
 
 
 def either(values: Iterable[Value]) -> Value:
-    """Return a value that may be any of the given ones. Strings are merged if equal, and other values if identical."""
+    """Return a value that may be any of the given ones: a flat `Choice`, or the only alternative itself."""
+    # Remove duplicates. Strings are compared by content, and other values, which may be unhashable, by identity.
     unique = {item if isinstance(item, str) else id(item): item for value in values for item in options(value)}
     return next(iter(unique.values())) if len(unique) == 1 else Choice(tuple(unique.values()))
 
@@ -103,10 +106,11 @@ def any_element(collection: Value) -> Value:
 
 
 def make_map(pairs: Iterable[tuple[Value, Value]]) -> dict[str, Value]:
-    """Build a map. A later value replaces an earlier one only if its key is certain."""
+    """Build a map. A repeated key gets its last value if the key is known, and otherwise a choice of its values."""
     candidates: dict[str, list[Value]] = {}
     for key, value in pairs:
-        # In a set, each possible key gets the whole choice as its value, so `for_each` would take quadratic time.
+        # Treat a very large choice of keys as one unknown key. In a set, each of them would get the whole choice as
+        # its value, so `for_each` would take quadratic time.
         has_too_many_options = len(options(key)) > _MAX_COMBINATIONS
         for option in options(ANY if has_too_many_options else key):
             # If the key is `a` or `b`, neither is certain to exist. The suffix `ANY` marks both as uncertain.
@@ -141,7 +145,7 @@ def lookup(collection: Value, key: Value, default: Value = FAILURE) -> Value:
 
 def _equal(left: Value, right: Value) -> bool:
     """Compare two known strings, or a value with null. Otherwise raise ValueError, which `apply` turns into `ANY`."""
-    is_null_check = None in (left, right) and ANY not in (left, right)
+    is_null_check = None in (left, right) and ANY not in (left, right)  # `ANY` itself may be null.
     if is_null_check or (is_known(left) and is_known(right)):
         return bool(left == right)
     raise ValueError
@@ -160,6 +164,7 @@ def _or(left: Value, right: Value) -> Value:
 
 
 def _format(template: str, *arguments: Value) -> str:
+    """Evaluate `format`. A verb other than `%s`, `%v`, `%d` and `%%`, such as `%03d`, becomes unknown text."""
     if ANY in template or "[" in template:  # `%[2]s` selects an argument by its position.
         return ANY
     unused_arguments = list(arguments)
@@ -176,11 +181,13 @@ def _join(separator: Value, items: Value) -> Value:
 
 
 def _coalesce(*values: Value) -> Value:
+    """Return the first non-empty value if it is a known string. Otherwise, the result may be any non-empty value."""
     non_empty = [value for value in values if value not in (None, "")]
     return non_empty[0] if non_empty and is_known(non_empty[0]) else either(non_empty)
 
 
 def _list_of_any_elements(*collections: Value) -> Value:
+    """Approximate a function such as `concat` or `sort`: keep the elements, but forget their number and order."""
     return {ANY: either(map(any_element, collections))}
 
 
@@ -189,7 +196,7 @@ def _flatten(collection: Value) -> Value:
         for item in options(any_element(value)):
             if isinstance(item, list) or _may_be_list_or_set(item):
                 yield from leaves(item)
-            if not isinstance(item, list):  # a dict that looks like a set may be an object
+            if not isinstance(item, list):  # A dict that looks like a set may be an object, so keep it too.
                 yield item
 
     return {ANY: either(leaves(collection))}
@@ -213,6 +220,7 @@ FUNCTIONS: Mapping[str, Callable[..., Value]] = {
     "!": lambda value: not value if isinstance(value, bool) else ANY,
     "&&": _and,
     "||": _or,
+    # The name of the repository's directory is unknown, so `basename` and `split` turn `CLONE` into `ANY`.
     "basename": _if_all_known(lambda path: posixpath.basename(path.rstrip("/")).replace(CLONE, ANY)),
     "coalesce": _coalesce,
     "dirname": _if_all_known(lambda path: posixpath.normpath(posixpath.dirname(path))),
