@@ -70,7 +70,7 @@ FilteredContents = Mapping[str, bytes | UnavailableFile]
 def committed_filters(
     repository: Repository, objects: ObjectReader, listing: TreeListing, paths: Collection[str]
 ) -> dict[str, str]:
-    """Return the filter that a commit assigns to each path. Unlike `content_filters`, list even Git LFS."""
+    """Return the filter that a commit assigns to each path. Unlike `content_filters`, this excludes no filter."""
     files = attribute_files(objects, listing)
     return (
         _assigned_filters(repository, files, paths)

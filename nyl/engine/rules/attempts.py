@@ -18,7 +18,7 @@ the field with `attempts_of`, which ignores void attempts. These functions updat
     start_record            before an execution
     with_teardown_copy      before the execution of a preview's script
     without_start           after a failure that had no effect
-    inherit_attempts        when `movedFrom` merges the records of two units
+    inherit_attempts        when a rename or a move merges the records of two units
     with_producers          to record more producers
     with_known_attempts     before the unit's condition is cleared or replaced
     without_void_attempts   after a success

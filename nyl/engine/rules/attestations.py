@@ -79,6 +79,8 @@ class UnitAttestations(Struct, frozen=True):
       then those of this run. `web` outdates the pass of `smoke` if its receipt has a higher rank.
     * For a dependency in another environment, the document lists the runs that it already knows in `foreign_runs`. If
       the dependency's latest run is neither there nor in the unit's receipt, it outdates the pass.
+
+    The exception is a receipt that `nyl recover --accept` may have recorded, for which `_ran_after` compares run IDs.
     """
 
     snapshot: StateSnapshot

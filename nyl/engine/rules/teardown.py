@@ -598,7 +598,7 @@ def teardown_order(needs: Needs) -> tuple[str, ...]:
             unused = [min(remaining)]
         order += unused
         remaining.difference_update(unused)
-        # Only the producers of these units can have become free.
+        # Only the producers of these units can have become unused.
         candidates = {need for name in unused for need in needs[name]}
         for name in unused:
             for need in needs[name]:

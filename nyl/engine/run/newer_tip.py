@@ -76,7 +76,7 @@ def check_tip(
     """Return the newer tip if a run with work is behind it. Raises NYL-SOURCE-SUPERSEDED.
 
     `own` evaluates the units' inputs at the source commit. `resolver` has the status of the declared units, and
-    `lifecycle` has the removed ones. `slots` are the checkouts in which fingerprint commands run.
+    `lifecycle` has the leaving ones. `slots` are the checkouts in which fingerprint commands run.
 
     `only` is None for a full run. With --unit, it lists the units to execute, and the run deletes none. An empty set
     means that the run only deletes.

@@ -231,7 +231,7 @@ def resolve_environment(
     )
 
     # 4. Give the lifecycle three functions, which it calls later to find out whether a teardown must wait:
-    # * `needs` returns the producers that each remaining unit declares.
+    # * `needs` returns the declared producers of the units that are deployed as declared.
     # * `declared_readers` returns the units that name a resource or the directory of a leaving unit.
     # * `_excluding_commits` returns the commits in which to look for a Terragrunt exclusion.
     # A survey is a dry run, because it has no `lifecycle.run`, the function that tears a unit down.
@@ -250,7 +250,7 @@ def _mark_leaving_units(
     rename_history: RenameHistory,
 ) -> None:
     # `check_removals` searches the history, as a unit may be missing by accident or its last declaration may have
-    # Retain. It updates the deletion policies in the ledger, and returns warnings about the units that it keeps.
+    # Retain. It updates the deletion policies in the ledger, and returns warnings about the units that it spares.
     # A preview's branch is routinely rewritten, so its history proves nothing, and the recorded policies apply.
     if lifecycle.deletes and not prepared.environment.is_preview:
         lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
