@@ -49,7 +49,7 @@ class PendingRotation(Struct, frozen=True):
     redeploys: bool
     """Whether `secrets.redeploy` is set."""
     obstacles: tuple[OldSecret, ...]
-    """The old secrets that `secrets.redeploy` cannot replace, as in a held unit. No unit is rerun for their keys."""
+    """The old secrets that `secrets.redeploy` would have to replace, but cannot. No unit is rerun for their keys."""
     unmerged: frozenset[str]
     """The keys whose value in the file is not the newest one of the source commit or the default branch."""
 

@@ -141,7 +141,7 @@ class Rotations:
         redeployed_units = {each.unit for each in redeployed}
         not_redeployed = [each for each in old_secrets if each.unit not in redeployed_units]
 
-        # Of the others, advise it only for those that will not run anyway, and for which it would run no older code.
+        # Of the others, advise it only for those that may not run without it, and for which it runs no older code.
         stays_at_kept_commit = self._stays_at_kept_commit(is_status=is_status)
         needs_reapply = _needs_reapply_at_kept_commit if stays_at_kept_commit else _needs_reapply
         units = self._prepared.units

@@ -92,7 +92,7 @@ class Executions(Struct, frozen=True):
     claims: ClaimGuard | None = None
     """Checks and reserves each unit's claims, and keeps its answer in a `Request`."""
     probe: Callable[[DesiredUnit, ObservedUnit | None], Claims | Failed] | None = None
-    """For a preview: reads a unit's Terraform state before it starts, so that it cannot adopt existing resources."""
+    """For a preview: reads a new unit's Terraform state before it starts, so that it adopts no existing resources."""
     is_preview: bool = False
     _replaced_documents: dict[str, DesiredUnit | None] = {}
     """The documents that the start records replaced."""

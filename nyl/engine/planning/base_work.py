@@ -166,7 +166,8 @@ class _Comparison:
 
         The result is None if the units must be compared one by one. That is so in three cases:
 
-        * The pull request edits `source`, the setting that selects the commit: a branch, a pin or a promotion.
+        * The pull request edits `source`, the setting that selects the commit: a branch, a pin or a promotion. If the
+          base runs a promoted commit, the result is UNKNOWN instead.
         * The environment follows the branch, and so is planned at the pull request's commit.
         * The environment stays at its commit, but some of its units get new secrets.
         """

@@ -202,8 +202,8 @@ class SourceRemote:
     def presumed_tips(self, patterns: Sequence[str]) -> list[str]:
         """Return `known_tips`. If there are none, guess that the default branch has a usual name, such as `main`.
 
-        CI checkouts do not record the default branch, and querying it takes a round trip. The guess may be wrong, so it
-        is made only in a shallow clone, and only if the command checks its source commits again, as a reconcile does.
+        CI checkouts do not record the default branch, and querying it takes a round trip. Only a shallow clone guesses,
+        and only in a command that checks its source commits again, as a reconcile does; see `confirm_later`.
         """
         tips = self.known_tips(patterns)
         may_guess = self._workspace.watched_refs.confirms_sources and self.repository.is_shallow

@@ -168,7 +168,7 @@ def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> 
 def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_of: str | None) -> dict[str, str]:
     """Fetch the tips to which a protected source commit's branch has moved on, and map each tip to its ref.
 
-    For example, if `commit` is on `main`, which has since moved to commit B, the result is `{B: "refs/heads/main"}`.
+    For example, if `commit` is on the default branch, which has since moved to commit B, the result is `{B: "HEAD"}`.
 
     A commit can be on several branches. `_candidate_tip_groups` yields them, the likeliest first, and the first group
     that contains the commit is used. Each tip was read no earlier than the state commit `as_of`.
