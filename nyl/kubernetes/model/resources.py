@@ -100,7 +100,7 @@ class DeploymentTarget(Struct, frozen=True):
     catalog: Mapping[str, Any]
     """The raw `spec.catalogApplication`. Defaults come from the ArgoCDInstance."""
     argocd: str | None
-    """The name of its ArgoCDInstance. None selects the project's only instance, or the default one."""
+    """The name of its ArgoCDInstance. None selects the project's only instance, or an implicit one if it has none."""
     release_inputs: Mapping[str, Mapping[str, Mapping[str, Any]]]
     """`<group>/<release>` -> input name -> the source of its value as written, such as `{"value": 3}`."""
     document: Mapping[str, Any]

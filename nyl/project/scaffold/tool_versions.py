@@ -56,7 +56,7 @@ def choose_versions(
 
     `specs` has each unit's name and spec, and `folder` is the project's directory in the repository.
     The default version is the first of these that fits the modules: a `preferred` version, one from a version file,
-    the newest exact version, and the tested series.
+    the newest exact version, the tested series, and the whole range that the modules accept.
     """
     has_enabled_unit = any(spec.get("enabled", True) for _, spec in specs)
     default_candidates = [*preferred, *_selected_for_all(kind, [spec for _, spec in specs], folder, read)]

@@ -126,7 +126,7 @@ class SectionedPlan(Struct, frozen=True):
         objects = _with_clipped_lines(sorted(self.objects, key=lambda diff: bool(_LONG_LINE.search(diff))))
         definitions = _with_clipped_lines(self.definitions)
         diffs = [*workloads, *objects, *definitions]
-        # A workload may exceed `_LONG_WORKLOAD` only if there is room for every diff to be that long.
+        # A workload may exceed `_LONG_WORKLOAD` only if all diffs fit when they are cut to the same length.
         max_workload_length = max(_LONG_WORKLOAD, _equal_share([len(diff) for diff in diffs], room))
         shown = _fit_workloads(workloads, room, max_workload_length)
         shown += _fit_objects_and_definitions(objects, definitions, room - _length(shown))

@@ -24,7 +24,7 @@ it back to commit A. A report can then come from two kinds of run:
 * A later run finds `prod` at A, the *kept commit*. A suggested `nyl reconcile --source A` must leave A deployed.
 
 `WorkflowChooser.workflow` makes the choice. `workflow_for` calls it for one command, and `rollback_workflows` for the
-steps of a rollback. The private methods take the command, `line`, and `options`: the option names that the workflow
+steps of a rollback. In the private methods, `line` is the command, and `options` are the option names that the workflow
 must still account for. For example, "source" is removed once the revision has been chosen.
 """
 
@@ -74,7 +74,7 @@ JOB_FILE_OPTIONS = ("plan", "shown")
 _LIMITING_OPTIONS = frozenset({"unit", "leaving", *JOB_FILE_OPTIONS})
 """Options that narrow a reconcile to some units, to the removed units (--leaving), or to a plan that a person has seen.
 
-A suggested workflow omits them, because a workflow applies only changes that a person has seen anyway.
+A workflow can replace the reconcile without them, because it applies only changes that a person has seen anyway.
 """
 
 
