@@ -421,7 +421,7 @@ def mask_address(address: str, masker: Masker, runner_values: RunnerValues | Non
 
         If `alice` is                        Hash input       Result
         a hidden value or a runner value     disk["alice"]    disk["***"] (3285d39e)
-        one of the unit's secrets            disk["***"]      disk["***"], because a hash would add nothing
+        a secret, or a hidden part of one    disk["***"]      disk["***"], because a hash would add nothing
     """
     hash_input = _hash_input_masker(masker).mask(address)
     masked = _address_masker(masker).mask(address)

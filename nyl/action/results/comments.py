@@ -218,7 +218,7 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     may_pause = is_unfinished_reconcile or has_pause_alert(step, Severity.WARNING)
     closing_notes = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)
     # The second note asks to reject the waiting jobs that would deploy the bad release to later environments, because
-    # a rollback does not stop them. Every plan gets it, and so does a reconcile that is a rollback or reports a pause.
+    # a rollback does not stop them. It applies to any plan, and to a reconcile that is a rollback or reports a pause.
     may_be_rollback = is_plan or inputs.is_rollback or "pause" in section
     if may_be_rollback:
         later = later_environments(workspace, environment, process)

@@ -193,7 +193,7 @@ class MergedPlans:
         return plans
 
     def _overwriters(self, request: PullRequest, commit_ids: Sequence[str], index: int) -> Iterator[int | None]:
-        """Find the later commits that overwrote lines of `request`, which was merged as `commits[index]`.
+        """Find the later commits that overwrote lines of `request`, which was merged as `commit_ids[index]`.
 
         Yields the number of each such commit's pull request, or None for a direct push.
         """

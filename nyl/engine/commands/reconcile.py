@@ -2,7 +2,7 @@
 
 `reconcile` first checks the unit names in its options for all environments, so that a typo changes nothing.
 `_Reconciler` then creates a `ReconcileRun` for each environment in turn, and calls its `report`, which performs the
-run. A unit that fails blocks its consumers in the later environments.
+run. A unit that fails can block its consumers in the later environments.
 
 With several environments, two shortcuts save round trips. Suppose that `network`, `dev` and `prod` are selected:
 

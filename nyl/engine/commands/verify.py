@@ -10,7 +10,7 @@ For example, someone resizes the database `db` manually. That difference takes t
 
 * `_check_units` runs the checks, without the lease.
 * `_write` takes the lease and stores the findings, if they differ from the stored ones.
-* `_diagnostics` collects the warnings and errors. `verify_reports.py` words them.
+* `_diagnostics` collects the warnings and errors. `verify_reports.py` words most of them.
 
 A `Job` is a generator that waits for its checks with `yield from`, so that other environments can proceed meanwhile.
 """

@@ -5,7 +5,7 @@ A *proposal* (`ProposedUnit`) is the unit's spec for one or more environments. `
 
 * A value that is the same in all environments is written as it is.
 * The paths `envs/dev` and `envs/prod` become `envs/{{ environment.metadata.name }}`.
-* Any other field gets one Jinja branch per value:
+* Any other field gets one Jinja branch per value, as in
   `size: '{% if environment.metadata.name in ["dev"] %}small{% else %}large{% endif %}'`.
 
 An environment that is added later takes the `else` branch, and must not get the path, files or workspace of `prod` that
