@@ -9,8 +9,8 @@ it imported, `lease.consumed`, are then *recorded*: their results are in the sta
 `nyl lease break` sets the lease to `BROKEN`, and stores a `Break` in `lease.broken`. The next lease carries it in
 `lease.taken_over`. A break is *unrecorded* until a transition commit includes it.
 
-A stored lease has a `LeaseState`, such as `LANDED`. The result is a `LeaseAvailability`, such as `FREE`, which also
-depends on the time and the run refs. Both have the values `HELD` and `BROKEN`.
+A stored lease has a `LeaseState`, such as `LANDED`. Its assessment has a `LeaseAvailability`, such as `FREE`, which
+also depends on the time and the run refs. Both have the values `HELD` and `BROKEN`.
 
 Deadlines use the wall clock, because other machines read them.
 """

@@ -74,7 +74,7 @@ ROLES_OF = {
 """The roles of the files to read from each side. Artifacts are left out, because `artifact` reads them on demand."""
 
 Trees = tuple[str | None, str | None]
-"""The state directory's Git tree IDs on the desired and the observed side. Equal IDs mean an unchanged state."""
+"""The state directory's Git tree IDs on the desired and the observed side. Any change to the state changes one."""
 
 
 class Section(Struct, Generic[_T], frozen=True):

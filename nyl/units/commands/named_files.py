@@ -13,8 +13,8 @@ A step *names* a file if the path appears in its command line, or in a script th
 Makefiles, and local imports in Python, JavaScript, TypeScript and Ruby. It misses the files that Go, Ansible or another
 tool loads, and can miss a computed path. The user must then list the file in `spec.files`, or pass it as an argument.
 
-`NamedFiles` follows scripts, whereas `command_paths` examines only one command line. The functions from `_words` onward
-extract literal paths and glob patterns from a script's text.
+`NamedFiles` follows scripts, whereas `command_paths` examines only one command line. `_words` and `_patterns` extract
+literal paths and glob patterns from a script's text.
 
 Execution keys never depend on these results, because a script can also read files that it does not name.
 """

@@ -64,7 +64,7 @@ def _spec_problems(driver: Driver, spec: Mapping[str, Any]) -> tuple[list[str], 
     if Capability.POLICY in capabilities and Capability.DIGEST not in capabilities:
         problems.append("has the capability policy, which requires the capability digest")
     problems += missing_methods(driver, capabilities)
-    # `native` serves `nyl exec`, after which the next execution requires the approval of its plan.
+    # `native` serves `nyl exec`. If that changes the state, the next execution requires the approval of its plan.
     if callable(getattr(driver, "native", None)) and not {Capability.PLAN, Capability.DIGEST} <= set(capabilities):
         problems.append("has method native, which requires the capabilities plan and digest")
     problems += _secret_problems(driver, spec)

@@ -81,7 +81,7 @@ def await_preview_removal(
             if not is_deleting:
                 application_set.refresh()
             live = application_set.applications(awaited)
-            # A running hook would block its Application's deletion. Without `revisions`, only such syncs are stopped.
+            # A running hook would block its Application's deletion. Without `revisions`, other syncs keep running.
             application_set.stop_obsolete_syncs(live, revisions={})
         except QueryFailed as error:
             return tuple(awaited), ClusterObservation(problem=str(error))

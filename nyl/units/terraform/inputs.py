@@ -119,7 +119,10 @@ def unit_schema(tool: str) -> Mapping[str, Any]:
 
 
 def globs_of(spec: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the globs of the module's files: `files`, or else `infra/**` for a `source.path` of `infra`."""
+    """Return the globs of the module's files: `files`, or else `infra/**` for a `source.path` of `infra`.
+
+    They are relative to the same directory as `source.path`.
+    """
     declared = spec.get("files")
     if declared:
         return tuple(declared)

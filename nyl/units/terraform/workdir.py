@@ -273,7 +273,7 @@ class Workdir(Struct, frozen=True, dict=True):
             return self._tool_error(command, result)
         result = self.terragrunt.tidy(result)
         error = self.terragrunt.failure(command, result) or self._tool_error(command, result)
-        # nyl first plans without Terragrunt's `mock_outputs`. With this flag, the driver tries again and keeps them.
+        # nyl first plans without Terragrunt's `mock_outputs`. With this flag, a plan or teardown retries with them.
         error.may_need_mocks = self.terragrunt.mocks.are_removed and command in ("init", "plan")
         return error
 

@@ -142,7 +142,7 @@ def _with_one_spelling(deployments: Sequence[RootDeployment], existing: Collecti
 def _with_pattern(deployment: RootDeployment, from_path: EnvironmentDirectory | None) -> RootDeployment:
     """Set the pattern, and add a question if the path contradicts itself or the deployment's environment.
 
-    `from_path` has the environment in the module's path, if any. For `prod/app-dev`, its `conflict` has the second one.
+    `from_path` has the environment in the module's path, if any. For `prod/app-dev`, its `conflict` is `prod`.
     """
     if from_path is None:
         return replace(deployment, pattern=deployment.directory)

@@ -59,7 +59,7 @@ def read_layout(tree: SourceTree, roles: Mapping[str, Role], roots: Sequence[Roo
     """Read the argument files and Atlantis projects. `roles` has every module directory, including child modules.
 
     `Layout.unlisted` is a warning such as "Is the module still deployed?". If it is set, each module without an
-    Atlantis project gets that warning, and its unit is generated as disabled.
+    Atlantis project gets that warning, and its unit is generated as disabled. Terragrunt units and samples do not.
     """
     names_by_path = {path: _names_set_by(tree, path) for path in source_files(tree) if _may_be_argument_file(path)}
     files = _argument_files(tree, roles, roots, names_by_path)

@@ -122,7 +122,7 @@ class TerragruntSession:
         """Run `init`, `plan` or `apply`, and return the tool's exit code unless Terragrunt or a hook failed.
 
         `variables` are environment variables, and the callback `run` starts the process. Raises TerraformError if
-        Terragrunt skipped the tool, or gave it settings that do not match those of the previous command.
+        Terragrunt skipped the tool, changed the plan's mode, or used settings that do not match the previous command's.
         """
         tool_command, *options = arguments
         if tool_command == "plan":
