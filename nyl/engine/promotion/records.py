@@ -123,7 +123,7 @@ def _summaries_of_previous(search: Search, stages: Stages) -> tuple[FailureSumma
 
 
 def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRecord) -> Iterator[Diagnostic]:
-    """Warn if the source has reverted the version or drifted from it, and about used or unmatched overrides."""
+    """Warn if the source has undone the version or drifted from it, and about used or unmatched overrides."""
     path = search.path
     request = search.request
     source = search.path.from_environment

@@ -195,8 +195,8 @@ def unsettled_reason(states: SettledStates) -> str:
     units = enumerated(f"{unit} ({problem})" for unit, problem in problems.items() if problem)
     if units:
         return f"These units of {snapshot.environment} are not current: {units}."
-    # No unit has a problem, but `settled` is missing. A reconcile records it only if its commit declares attestations,
-    # or a PromotionPath from this environment. The message calls that PromotionPath "the path".
+    # No unit has a problem, but `settled` is missing. A reconcile records it only if the Environment itself declares
+    # attestations, or the commit declares a PromotionPath from it. The message calls that PromotionPath "the path".
     return f"Environment {snapshot.environment} needs a complete reconcile of a commit that declares the path."
 
 

@@ -290,7 +290,7 @@ def _is_left_as_is(survey: Survey, name: str) -> bool:
 
 # Step 3: give advice
 #
-# These functions add no record to `snapshot`. To look past a new promotion, the caller passes `with_record(...)`.
+# These functions add no record to `snapshot`. To include a new promotion, the caller passes `with_record(...)`.
 
 
 def undone_hotfix_warnings(

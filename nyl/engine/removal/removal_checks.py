@@ -137,7 +137,7 @@ def _commit_if_spared(
 ) -> str | None:
     """Return the last deployed commit that declared a leaving unit, or None if the unit is not to be spared.
 
-    A hotfix spares every unit that its own branch has not removed, such as one that was added after the branch point.
+    A hotfix spares the units that its own branch has not removed, such as one that was added after the branch point.
     A rollback to an ancestor spares only the units with `forwardOnly`, such as a migration.
     """
     if not _can_be_spared(prepared, ledger, document):
@@ -636,7 +636,7 @@ def check_decommission(
 
 
 def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits in which a Terragrunt `exclude` block stops `nyl teardown`.
+    """Return the commits in which a Terragrunt exclusion, such as an `exclude` block, stops `nyl teardown`.
 
     The result is normally the commit that a reconcile would use, or its branch's tip.
     """

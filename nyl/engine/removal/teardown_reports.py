@@ -290,10 +290,7 @@ class Deletions(Struct, frozen=True, dict=True):
         return report
 
     def _imported(self, name: str) -> UnitReport:
-        """Report a unit that a dead run changed. It has no desired document if that run removed it.
-
-        The verdict is FAILED or UNCERTAIN for a condition, IMPORTED for a new receipt, and otherwise the fallback.
-        """
+        """Report a unit that a dead run changed. It has no desired document if that run removed it."""
         observed = self.observed_of(name)
         document = self.ledger.desired_of(name)
         fallback_verdict = _unfinished_result(document) if document else Result.REMOVED

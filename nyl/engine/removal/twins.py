@@ -170,7 +170,7 @@ class TwinSearch:
         if declared is not None:
             yield LookAlike(declared, shares_resources=True)
             return
-        # The script is no longer declared, so it is rebuilt from its record. That needs a driver and an incarnation.
+        # The script is no longer declared, so rebuild it with its driver. Without a uid, it has no resources.
         if driver is None or not candidate.unit.uid:
             return
         if only_candidate_is_protected or self._ledger.is_held(name) or self._keeps_resources(candidate):

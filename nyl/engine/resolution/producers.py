@@ -10,7 +10,7 @@ or its environment may since have been renamed, moved or removed. The lookup has
    `_was_removed` distinguishes a removed unit from one that is not deployed yet.
 4. `recorded_producer_receipt` decides whether the record's receipt may be read.
 
-An `Unavailable` result is *lasting* if waiting does not help, as when `net` was removed. Before a promotion,
+An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed. Before a promotion,
 `lasting_obstacle` looks for such producers. See docs/guide/outputs.md.
 """
 
@@ -251,7 +251,7 @@ class ForeignProducers(Struct, dict=True):
     def _present_environment_name(self, address: UnitAddress) -> str:
         """Return today's name of a producer's environment, such as `platform` if `shared` was renamed to that.
 
-        If several states have had the name `shared`, take the one that was initialized first.
+        If several environments were renamed from `shared`, take the one whose state was initialized first.
         """
         name = address.environment or ""
         renamed_states = []

@@ -23,7 +23,7 @@ unit's result from a dead run with `ledger.settle`. That call takes the unit's k
 
 nyl also finds producers in a unit's files. A *derived* one is required by directory, as with a Terragrunt `dependency`
 block. A *followed* one has resources that the unit reads, as with `terraform_remote_state`. A followed producer is also
-*inferred* if the unit does not declare it as a dependency.
+*inferred* if the unit does not already depend on it.
 
 A plan cannot wait for `db`. It passes the expected output to `compute_key` and `foresee`, which apply the same rules.
 """
