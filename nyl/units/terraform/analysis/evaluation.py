@@ -81,6 +81,8 @@ class Scope:
         self._locals = {name: block for block in module.of_type("locals") for name in block.attributes}
         self._values: dict[tuple[int, str], Value] = {}
         """Evaluated attributes, by `id(block)` and name."""
+        self._results: dict[tuple[object, ...], tuple[Value, Sequence[Value]]] = {}
+        """The results of `_apply`. Each keeps its arguments alive, because the key has their `id`."""
         self._variables: dict[str, Value] = {}
         self._children: dict[int, list[Scope]] = {}
         path = posixpath.relpath(f"/{module.directory}", f"/{reads.root}")
@@ -156,7 +158,34 @@ class Scope:
         if kind == "call":
             function_name, line = detail
             return self._call(function_name, line, operands, frame)
-        return _combine(kind, detail, [self.evaluate(operand, frame) for operand in operands])
+        return self._combine(kind, detail, [self.evaluate(operand, frame) for operand in operands])
+
+    def _combine(self, kind: str, symbol: str, values: list[Value]) -> Value:
+        """Compute an expression from its evaluated operands. Only an operator has a `symbol`, such as `==`."""
+        if kind == "list":
+            return values
+        if kind == "map":
+            return make_map(zip(values[::2], values[1::2], strict=True))
+        if kind == "get":
+            return self._apply(lookup, values)
+        if kind == "template":
+            return self._apply(concatenate, values)
+        operator = FUNCTIONS.get(symbol)
+        return self._apply(operator, values) if operator else ANY
+
+    def _apply(self, function: Callable[..., Value], arguments: Sequence[Value]) -> Value:
+        """Call `apply`, but only once for the same choices.
+
+        With `for_each = toset([for ...])`, every instance's `each.value` is the same choice of all items. Evaluating
+        `upper(each.value)` again for each instance would take quadratic time.
+        """
+        if Choice not in map(type, arguments):
+            return apply(function, *arguments)
+        key = (function, *(each if isinstance(each, str) else id(each) for each in arguments))
+        if key not in self._results:
+            self._results[key] = (apply(function, *arguments), arguments)
+        result, _arguments = self._results[key]
+        return result
 
     def _name(self, name: str, frame: Frame) -> Value:
         """Evaluate the first name of a reference, such as `var` in `var.stage` or `aws_vpc` in `aws_vpc.main.id`."""
@@ -256,7 +285,7 @@ class Scope:
         if name.startswith("file") or name == "templatefile":
             return either(self._read(name, arguments, Location(frame.files[-1], line), frame))
         function = self._reads.absolute if name == "abspath" else FUNCTIONS.get(name)
-        return apply(function, *arguments) if function else ANY
+        return self._apply(function, arguments) if function else ANY
 
     def _read(self, function: str, arguments: Sequence[Value], location: Location, frame: Frame) -> Iterator[Value]:
         """Report the files that a function such as `file` or `fileset` reads, and yield its possible results."""
@@ -276,20 +305,6 @@ class Scope:
         names = {key: apply(lookup, variables, key) for key, _ in elements(variables)}
         for file, template in self._reads.templates(set(files) - set(caller.files)):
             self.evaluate(template.attributes[TEMPLATE], Frame((*caller.files, file), names, caller.ignores_errors))
-
-
-def _combine(kind: str, symbol: str, values: list[Value]) -> Value:
-    """Compute an expression from its evaluated operands. Only an operator has a `symbol`, such as `==`."""
-    if kind == "list":
-        return values
-    if kind == "map":
-        return make_map(zip(values[::2], values[1::2], strict=True))
-    if kind == "get":
-        return apply(lookup, *values)
-    if kind == "template":
-        return apply(concatenate, *values)
-    operator = FUNCTIONS.get(symbol)
-    return apply(operator, *values) if operator else ANY
 
 
 def _possible_strings(value: Value) -> tuple[str, ...]:

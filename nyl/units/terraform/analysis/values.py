@@ -47,8 +47,11 @@ def options(value: Value) -> tuple[Value, ...]:
 
 def either(values: Iterable[Value]) -> Value:
     """Return a value that may be any of the given ones: a flat `Choice`, or the only alternative itself."""
+    distinct = list({id(value): value for value in values}.values())
+    if len(distinct) == 1 and len(options(distinct[0])) > 1:
+        return distinct[0]  # Do not copy a choice, because the evaluator recognizes it by its identity.
     # Remove duplicates. Strings are compared by content, and other values, which may be unhashable, by identity.
-    unique = {item if isinstance(item, str) else id(item): item for value in values for item in options(value)}
+    unique = {item if isinstance(item, str) else id(item): item for value in distinct for item in options(value)}
     return next(iter(unique.values())) if len(unique) == 1 else Choice(tuple(unique.values()))
 
 
@@ -109,10 +112,7 @@ def make_map(pairs: Iterable[tuple[Value, Value]]) -> dict[str, Value]:
     """Build a map. A repeated key gets its last value if the key is known, and otherwise a choice of its values."""
     candidates: dict[str, list[Value]] = {}
     for key, value in pairs:
-        # Treat a very large choice of keys as one unknown key. In a set, each of them would get the whole choice as
-        # its value, so `for_each` would take quadratic time.
-        has_too_many_options = len(options(key)) > _MAX_COMBINATIONS
-        for option in options(ANY if has_too_many_options else key):
+        for option in options(key):
             # If the key is `a` or `b`, neither is certain to exist. The suffix `ANY` marks both as uncertain.
             map_key = text(option) + (ANY if isinstance(key, Choice) else "")
             if is_known(map_key):

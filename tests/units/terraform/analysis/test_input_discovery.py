@@ -14,7 +14,7 @@ from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import UNKNOWN, read_module
 from nyl.units.terraform.analysis.input_discovery import discover_inputs
-from nyl.units.terraform.analysis.values import ANY, either, to_set
+from nyl.units.terraform.analysis.values import FUNCTIONS
 
 A, B, C = "data/a.json", "data/b.json", "data/sub/c.txt"
 DATA = {A: "a", B: "b", C: "c", "README.md": ""}
@@ -250,10 +250,20 @@ def test_the_cached_archive_warning_ends_when_files_are_listed_or_the_source_is_
     assert [warns({}), warns({}), warns({}, files=["app"]), warns({"out/app/a": ""})] == [True, True, False, False]
 
 
-def test_a_large_computed_set_has_one_instance_that_reads_the_files_of_all() -> None:
-    """An instance for each possible key would have to evaluate every possible value."""
-    names = ["a", *(f"n{number}" for number in range(300))]
-    assert len(to_set({ANY: either(names)})) == 1
-    for_each = f"toset([for name in {json.dumps(names)} : name])"
-    main = f'resource "x" "y" {{\n  for_each = {for_each}\n  z = try(file("../data/${{each.value}}.json"), "")\n}}\n'
-    assert added(main) == {A}
+def with_computed_set(argument: str) -> str:
+    """Return a resource with an instance for `a.json` and for 300 missing files."""
+    names = json.dumps(["a", *(f"n{number}" for number in range(300))])
+    for_each = f'toset([for name in {names} : "../data/${{name}}.json"])'
+    return f'resource "x" "y" {{\n  for_each = {for_each}\n  z = {argument}\n}}\n'
+
+
+@pytest.mark.parametrize("path", ["each.key", '"${path.module}/${each.key}"'])
+def test_a_large_computed_set_reads_the_files_of_its_keys(path: str) -> None:
+    assert A in discover(with_computed_set(f'try(file({path}), "")')).possible
+
+
+def test_each_item_of_a_computed_set_is_evaluated_once(monkeypatch) -> None:
+    calls = []
+    monkeypatch.setitem(FUNCTIONS, "upper", calls.append)
+    discover(with_computed_set('upper("${each.value}!")'))
+    assert len(calls) == 301
