@@ -28,6 +28,7 @@ from scripts.benchmarks.previews import previews
 from scripts.benchmarks.pull_requests import pull_request
 from scripts.benchmarks.rows import Bench, Row
 from scripts.benchmarks.stalled_teams import stalled_teams
+from scripts.benchmarks.start import start
 from scripts.benchmarks.tables import as_markdown, as_text
 from scripts.benchmarks.terragrunt import terragrunt
 from scripts.benchmarks.terragrunt_units import terragrunt_units
@@ -57,6 +58,7 @@ BENCHMARKS: _Groups = {
     "real-charts": real_charts,
     "command-reads": command_reads,
     "growth": growth,
+    "start": start,
 }
 
 
@@ -82,7 +84,7 @@ def _options() -> argparse.Namespace:
         "--release",
         default=Bench.release,
         metavar="VERSION",
-        help="the baseline of `memory`, `command-reads` and `real-charts`",
+        help="the baseline of `memory`, `command-reads`, `real-charts` and `start`",
     )
     parser.add_argument("--charts", type=Path, metavar="DIR", help="NAME.tgz and NAME.yaml files for `real-charts`")
     parser.add_argument(
