@@ -4,11 +4,13 @@ import pytest
 
 from nyl.core.clock import SystemClock
 from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
-from nyl.engine.model.results import Report
-from nyl.engine.planning.pull_request_plans import compare_with_base, plan_pull_request
+from nyl.engine.model.results import EnvironmentReport, Report
+from nyl.engine.planning.pull_request_plans import _concerns_pull_request, compare_with_base, plan_pull_request
 from nyl.engine.prepare.workspace import Workspace
+from tests.engine.rules.tables import table
 from tests.support.worlds import pipeline
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.publications import PublicationWorld
@@ -86,3 +88,18 @@ def test_a_manifest_is_named_only_if_the_planned_stage_lacks_its_change(tmp_path
     world.write("staging.yaml", (world.root / "staging.yaml").read_text().replace("large", "micro"))
     [notice] = propose(world, "dev").diagnostics
     assert "changes `kubernetes` in staging" in notice.message
+
+
+@table(
+    "code, severity, unit, unaffected, is_kept",
+    {
+        "a value that is not promoted yet": (Code.PROMOTION_MISSING, Severity.ERROR, None, (), False),
+        "an error of an omitted unit": (Code.SOURCE_INPUT, Severity.ERROR, "db", ("db",), False),
+        "an error although all units are omitted": (Code.SOURCE_INPUT, Severity.ERROR, None, ("db",), True),
+        "a warning although all units are omitted": (Code.SOURCE_INPUT, Severity.WARNING, None, ("db",), False),
+        "a warning when no unit is omitted": (Code.SOURCE_INPUT, Severity.WARNING, None, (), True),
+    },
+)
+def test_a_pull_request_keeps_only_the_diagnostics_that_concern_it(code, severity, unit, unaffected, is_kept):
+    problem = Diagnostic(code, "a problem", "fix it", severity, "staging", unit)
+    assert _concerns_pull_request(problem, EnvironmentReport("staging", unaffected=unaffected)) is is_kept

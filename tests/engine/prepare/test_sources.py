@@ -9,6 +9,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity
 from nyl.core.structs import replace
 from nyl.engine.prepare.inputs import submodule_warnings
+from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.worktree.status import WorktreeSnapshot
@@ -258,3 +259,12 @@ def test_the_problems_of_all_units_are_found_together(world: World) -> None:
     message = refusal(lambda: read_inputs(where, unit_sources(where, commit), *units), Code.SOURCE_INPUT)
     assert "nothing" in message
     assert "nowhere/*" in message
+
+
+def test_a_detached_head_without_a_remote_or_main_has_no_default_branch(world: World) -> None:
+    world.git("remote", "remove", "origin")
+    world.commit(push=False)
+    world.git("update-ref", "--no-deref", "HEAD", "HEAD")
+    world.git("branch", "-D", "main")
+    remote = SourceRemote(workspace(world))
+    assert "has no default branch" in refusal(lambda: remote.default_pattern, Code.SOURCE_MISSING)

@@ -52,6 +52,10 @@ def owned(state: OwnerPlace | None = None, environment: str = "dev", commit: str
     return Index("prod", "shared", IndexPublication(None, "deploy", "prod"), commit=commit, owner=owner)
 
 
+def test_an_index_without_an_owner_belongs_to_no_unit(world: World) -> None:
+    assert find_owner(workspace(world), replace(owned(), owner=None)) == Incarnation(exists=False)
+
+
 def test_state_is_read_from_the_location_set_in_the_working_tree(world: World) -> None:
     head = world.environment("dev").environment("new").initialise("dev").git("rev-parse", "HEAD")
     where = workspace(world)

@@ -7,8 +7,10 @@ from nyl.core.diagnostics import Severity
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import TeardownRequest
 from nyl.engine.previews.removal import prune_previews, remove_preview
+from nyl.engine.previews.revival import revive
+from tests.engine.builders import snapshot
 from tests.engine.projects import reconciled, workspace
-from tests.engine.rules.tables import table
+from tests.engine.rules.tables import REQUESTED, deleting, table
 from tests.support.faults.gates import Gate, wait_until
 from tests.support.worlds.copies import copied
 from tests.support.worlds.previews import NAME, expire, preview_refs, rewrite, service, services, template, up
@@ -231,3 +233,9 @@ def test_a_hold_during_the_teardown_keeps_the_state(deployed):
     assert "NYL-PREVIEW-CHANGED" in removal.communicate()[1]
     assert (removal.wait(), services(deployed)) == (2, ["pr-7"])
     assert (down(deployed), services(deployed)) == ((True, ()), [])
+
+
+def test_a_deployment_withdraws_a_requested_teardown_only_if_it_declares_the_successor():
+    state = snapshot((deleting(REQUESTED, "web", successor="site"), None))
+    assert revive(state, {"site"}).desired["web"].deletion.requested is None
+    assert revive(state, {"api"}).desired == {}

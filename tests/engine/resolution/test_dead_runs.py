@@ -1,7 +1,7 @@
-"""Which unimported runs count as an environment's latest deployment."""
+"""Which unimported runs count as an environment's latest deployment, and what a saved run adds to them."""
 
 from nyl.core.structs import replace
-from nyl.engine.resolution.dead_runs import interrupted_reconciles
+from nyl.engine.resolution.dead_runs import _merged_with_remote, interrupted_reconciles
 from nyl.state.model.coordination import Checkpoint, RunState
 from tests.engine.builders import EARLIER, NOW, RUN, desired, observed, receipt, run_ref, snapshot
 from tests.engine.rules.tables import table
@@ -26,3 +26,11 @@ def test_a_run_counts_until_a_later_one_replaces_it(run, fields, recorded, count
     ref = replace(ref, record=replace(ref.record, **fields))
     state = snapshot((desired(), observed(receipt=recorded)), runs={run: ref})
     assert interrupted_reconciles(state, NOW) == ([ref.record] if counts else [])
+
+
+def test_a_saved_run_adds_only_the_results_of_units_that_are_still_executing():
+    started = {name: desired(name) for name in ("db", "app", "web")}
+    result = Checkpoint(observed(receipt=receipt()))
+    saved = run_ref(started=started, left={"db": result, "web": result})
+    remote = run_ref(started=started, executing=["db", "app"])
+    assert _merged_with_remote(saved, remote) == run_ref(started=started, left={"db": result}, executing=["app"])

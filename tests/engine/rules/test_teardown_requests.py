@@ -4,8 +4,10 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
+from nyl.engine.model.stops import GrantedOptions
 from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.lifecycle import after_removal
+from nyl.engine.rules.next_steps import allowing_command
 from nyl.engine.rules.teardown import (
     TeardownDecision,
     TeardownIntent,
@@ -174,3 +176,17 @@ def test_a_repeated_request_keeps_an_earlier_confirmation():
 @table("document", {"no document": None, "no request": deleting(hold=True)})
 def test_only_a_requested_hold_outlasts_a_teardown(document):
     assert after_removal(document) is None
+
+
+@table(
+    "grant, starts_planned_teardown, is_allowed",
+    {
+        "no teardown has a plan": (GrantedOptions(teardown=True), False, True),
+        "the step reviews the plan": (GrantedOptions(teardown=True, has_plan=True), True, True),
+        "another teardown has a plan": (GrantedOptions(teardown=True), True, False),
+        "no grant": (None, True, False),
+    },
+)
+def test_a_suggested_reconcile_allows_no_teardown_with_an_unreviewed_plan(grant, starts_planned_teardown, is_allowed):
+    line = allowing_command("dev", grant, starts_planned_teardown=starts_planned_teardown)
+    assert ("--allow-teardown" in str(line)) is is_allowed

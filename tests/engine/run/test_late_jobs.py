@@ -289,6 +289,12 @@ def test_an_invalid_tip_forbids_every_destruction(branch):
     assert tip.resource_deletion_refusal("app") == tip.deletion_refusal
 
 
+def test_an_invalid_tip_causes_a_warning(branch):
+    tip = branch.start_job(app(1)).merge(BROKEN).tip()
+    [warning] = tip.warnings
+    assert f"is behind {tip.commit}, which is invalid, so this run removes no unit from dev" in warning.message
+
+
 def test_a_valid_tip_forbids_destruction_only_in_the_units_that_it_changes(branch):
     chart = unit("chart", fingerprint=["cat", "data"], values={"host": from_unit("db", "host")})
     branch.deploy(both(DB, CACHE, chart, lines("a"), reader("host")))
