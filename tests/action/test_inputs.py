@@ -1,3 +1,4 @@
+import json
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from nyl.action.inputs import (
     action_inputs,
     command_line,
     comment_key,
+    plan_approvals,
 )
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -74,6 +76,10 @@ def test_inputs_are_read_from_variables(inputs: dict[str, str], expected: Action
         ({"command": "teardown"}, ["exactly one environment"]),
         ({"command": "teardown", "environment": "a b"}, ["exactly one environment"]),
         ({"command": "teardown", "environment": "a", "group": "g"}, ["exactly one environment"]),
+        (
+            {"command": "verify", "environment": "a", "issue": "true", "args": "--unit=db"},
+            ["one whole environment, but args contains '--unit=db'"],
+        ),
     ],
 )
 def test_every_wrong_input_is_reported(inputs: dict[str, str], words: list[str]) -> None:
@@ -160,3 +166,14 @@ def test_a_given_key_wins_and_a_long_one_is_shortened_but_stays_its_own() -> Non
     keys = {comment_key(each) for each in long}
     assert len(keys) == 2
     assert all(len(each) < 200 for each in keys)
+
+
+@pytest.mark.parametrize(
+    ("approve", "copied"), [("db=sha256:0", ()), ("dev/db=sha256:0", ()), ("db", ("dev/db=sha256:1",))]
+)
+def test_a_given_digest_takes_precedence_over_the_plan_file(tmp_path, approve, copied) -> None:
+    file = tmp_path / "plan.json"
+    units = {"db": {"action": "await-approval", "changeDigest": "sha256:1"}}
+    file.write_text(json.dumps({"environments": {"dev": {"units": units}}}))
+    inputs = ActionInputs(Operation.RECONCILE, approve=(approve,), approve_plan=True, plan_file=str(file))
+    assert plan_approvals(inputs) == copied

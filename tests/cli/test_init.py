@@ -217,3 +217,8 @@ def test_a_terminal_wraps_sentences_and_comments_but_no_command() -> None:
     assert [line for line in lines if len(line) > 45] == ["  git add . :/.github && git commit -m 'Add nyl workflows'"]
     assert all(line.count("`") % 2 == 0 for line in lines)
     assert {line.split()[0] for line in lines[lines.index("Next:") + 1 :]} == {"#", "git", "nyl"}
+
+
+def test_the_next_steps_add_ignored_files_with_force() -> None:
+    initialized = Initialized(Path("shop"), ("nyl.toml", "env/dev.yaml"), False, ignored=("env/dev.yaml",))
+    assert "  git add --force env/dev.yaml\n  git add . && " in _text(Path(), initialized, None, None, None)

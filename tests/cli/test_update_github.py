@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from nyl.action.setup.workflows import project_usage
+from nyl.action.setup.workflows import project_usage, update_text
 from nyl.core.clock import SystemClock
+from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.scaffold import workflow_updates
 from nyl.project.scaffold.workflow_templates import is_unedited, with_header, without_header
@@ -158,3 +159,11 @@ def test_an_earlier_releases_secrets_are_carried_over_and_other_edits_are_listed
     world.nyl("update", "github", "--force")
     assert tomllib.loads((world.root / "nyl.toml").read_text())["github"] == {"secrets": ["KEY=API_KEY"]}
     world.nyl("update", "github", "--check")
+
+
+def test_the_text_lists_the_edits_that_an_update_would_lose() -> None:
+    changes = [{"path": "nyl-plan.yml", "change": "update"}]
+    details = {"changes": changes, "deploys": True, "applied": False, "notCarriedOver": ["the step `Notify`"]}
+    assert update_text(Report(ReportKind.OPERATION, details=details)) == (
+        "Not carried over to nyl.toml:\n  the step `Notify`\n\nwould update nyl-plan.yml\n"
+    )

@@ -108,6 +108,14 @@ def test_a_request_without_a_response_is_tried_three_times(
     assert (len(server.requests), clock.slept) == (3, [1, 3])
 
 
+def test_a_request_is_not_retried_once_the_wait_budget_is_spent(server: GitHubServer, github: GitHub) -> None:
+    assert github.wait(60)
+    server.fail(faults.server_error(), on="POST /graphql")
+    with pytest.raises(NylError, match="the server returned 502"):
+        github.viewer()
+    assert len(server.requests) == 1
+
+
 def test_a_server_that_does_not_exist_is_not_a_crash(clock: PatientClock) -> None:
     with pytest.raises(NylError, match=r"the connection failed \(Connection refused\)"):
         GitHub(Access("http://127.0.0.1:9", TOKEN), clock).viewer()

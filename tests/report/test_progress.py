@@ -113,6 +113,16 @@ def test_the_live_view_shows_an_announced_warning_only_in_its_footer(monkeypatch
     assert only_log.getvalue() == ""
 
 
+def test_the_live_view_counts_the_units_that_do_not_fit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TERM", "xterm")
+    stream = io.StringIO()
+    with LiveProgress(stream, SystemClock()) as progress:
+        for number in range(10):
+            progress(UnitStarted("dev", f"unit-{number}", NEW))
+        until_printed("and 2 more", stream)
+    assert "and 2 more" in stream.getvalue()
+
+
 def test_off_shows_nothing() -> None:
     assert isinstance(progress_view(ProgressMode.OFF, {}, SystemClock(), unit_output=True), SilentProgress)
 

@@ -6,11 +6,14 @@ import pytest
 
 from nyl.cli.shared.output import Form, emit
 from nyl.core.sentences import Sentence
-from nyl.engine.model.results import Finding, Report, ReportKind, Result
+from nyl.engine.model.results import Action, Finding, ForecastBasis, Report, ReportKind, Result
+from nyl.engine.model.stops import Cause, ProducerWait, Stop
 from nyl.report.documents import Target
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
 from nyl.report.operations import initialization_text, publication_text
+from nyl.report.promotions import records_text
+from nyl.report.reasons import reason_text
 from nyl.report.summaries import result_summary
 from nyl.report.terminal_layout import terminal_chunks
 from nyl.report.text import report_text
@@ -82,3 +85,21 @@ def test_a_plan_mentions_a_likely_rename_before_its_command(tmp_path: Path) -> N
     world.remove("units/web.yaml").unit("site", script="echo deploy", teardown=["true"]).commit()
     shown = run_script("nyl plan -e dev || true", world.project, world.environ)
     assert "nyl reconcile" in shown.partition("If you renamed a unit")[2]
+
+
+@pytest.mark.parametrize(
+    ("forecast", "expected"),
+    [
+        (None, "runs after `db` if its outputs change; otherwise it stops: drifted"),
+        (ForecastBasis(), "runs after `db`"),
+        (ForecastBasis(stop=Stop(Cause.POLICY_DENIED)), "runs after `db`; a policy would deny this plan"),
+        (ForecastBasis(unchanged=True, stop=Stop(Cause.DRIFTED, "other")), "does not run after `db`: drifted"),
+    ],
+)
+def test_the_forecast_decides_which_stop_of_a_waiting_unit_is_mentioned(forecast, expected) -> None:
+    wait = ProducerWait(("db",), reads=("db",), stop_if_unchanged=Stop(Cause.DRIFTED, "drifted"))
+    assert reason_text(unit("app", Action.BLOCKED, wait=wait, forecast=forecast)) == expected
+
+
+def test_an_empty_list_of_promotions_says_so() -> None:
+    assert records_text([]) == "no promotions\n"

@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.action.stages.job_rules import EarlyPlan, Jobs, Units, WorkflowFacts, jobs_after, reason_to_plan_later
-from nyl.action.stages.stage_rules import order_stages
+from nyl.action.stages.stage_rules import order_stages, unknown_stage_names
 from nyl.core.exits import Exit
 
 LABELS = {"dev": {}, "eu": {"stage": "prod"}, "prod-us": {}, "staging": {}}
@@ -95,3 +95,11 @@ def test_a_data_source_defers_only_an_environment_with_work(working, is_deferred
 )
 def test_only_a_complete_plan_replaces_the_plan_job(plan: EarlyPlan, jobs: Jobs) -> None:
     assert jobs_after(plan) is jobs
+
+
+@pytest.mark.parametrize(
+    ("lines", "unknown"),
+    [("dev stagin|stagin", ["stagin"]), ("production", ["production"]), ("dev development|qa-* stage=qa", [])],
+)
+def test_a_stage_name_is_unknown_unless_it_is_a_pattern_label_or_default(lines: str, unknown: list[str]) -> None:
+    assert unknown_stage_names(lines.split("|"), LABELS) == unknown

@@ -1,13 +1,16 @@
 import pytest
 
 from nyl.action.inputs import ActionInputs, CommentMode, Operation, ReportFiles
-from nyl.action.results.outcomes import StepResult, step_exit, step_result
-from nyl.cli.action.posting import wants_comment
+from nyl.action.results.outcomes import StepReport, StepResult, deciding_exit, step_exit, step_result
+from nyl.cli.action.posting import report_comment_failure, wants_comment
 from nyl.cli.action.publishing import publish
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.core.system import surroundings
-from tests.github.events import context, pull_request
+from nyl.report.documents import WrittenReport
+from tests.github.events import context, pull_request, variables
 
 AUTO, ALWAYS, NEVER, CHANGES = CommentMode
 
@@ -80,3 +83,33 @@ def test_a_failing_step_lists_the_later_stages(tmp_path, operation, environment,
     process = replace(surroundings(), environ={"GITHUB_STEP_SUMMARY": str(summary)})
     publish(inputs, ReportFiles.within(tmp_path), exit, process)
     assert summary.read_text().partition("This run did not deploy ")[2].partition(",**")[0] == stopped
+
+
+@pytest.mark.parametrize(
+    ("event", "branch", "inputs", "expected"),
+    [
+        ("push", "main", ActionInputs(Operation.PLAN), Exit.WAITING),
+        ("workflow_dispatch", "release", ActionInputs(Operation.PLAN, skip_superseded=True), Exit.WAITING),
+        ("push", "release", ActionInputs(Operation.PLAN), Exit.ERROR),
+        ("schedule", "main", ActionInputs(Operation.PLAN), Exit.ERROR),
+        ("push", "main", ActionInputs(Operation.PLAN, plan_only=True), Exit.ERROR),
+        ("push", "main", ActionInputs(Operation.PLAN, arguments=("--fail-on-leaving",)), Exit.ERROR),
+        ("push", "main", ActionInputs(Operation.RECONCILE), Exit.ERROR),
+    ],
+)
+def test_a_denial_counts_as_waiting_only_in_the_plan_of_a_deployment(tmp_path, event, branch, inputs, expected) -> None:
+    file = tmp_path / "event.json"
+    file.write_text('{"repository": {"default_branch": "main"}}')
+    environ = variables(event, GITHUB_EVENT_PATH=str(file), GITHUB_REF=f"refs/heads/{branch}")
+    report = WrittenReport(diagnostics=(Diagnostic(Code.POLICY_DENIED, "it is denied", "change it"),))
+    assert deciding_exit(inputs, StepReport(Exit.ERROR, report, "", ""), environ) is expected
+
+
+@pytest.mark.parametrize(
+    ("mode", "head", "severity"),
+    [(ALWAYS, "fork/shop", "error"), (AUTO, "fork/shop", "notice"), (AUTO, "acme/shop", "warning")],
+)
+def test_a_comment_failure_has_the_severity_of_its_mode_and_repository(capfd, mode, head, severity) -> None:
+    error = NylError(Code.GITHUB_UNAVAILABLE, "it failed", "try again")
+    report_comment_failure(mode, error, context("pull_request", {"pull_request": pull_request(fork=head)}))
+    assert capfd.readouterr().out.startswith(f"::{severity} ")
