@@ -11,8 +11,8 @@ from nyl.core.structs import replace
 from nyl.project.resources import Admission
 from nyl.project.secrets import VariableSecrets
 from nyl.project.units import RenderedUnit
-from nyl.units.admission import admit, admit_unit, check_admission
-from nyl.units.outcomes import FailureCategory
+from nyl.units.admission import admit, admit_unit, check_admission, explain_withheld
+from nyl.units.outcomes import Failed, FailureCategory
 
 RUNNER = {"PATH": "/bin", "HOME": "/home/u", "LANG": "de_DE", "REGION": "eu", "GIT_DIR": "/x", "TF_LOG": "trace"}
 RUNNER |= {"USER": "u"}
@@ -212,3 +212,9 @@ def test_secrets_of_the_driver_must_be_admitted() -> None:
     assert rejected is not None
     assert "secret registry-user" in rejected.diagnostic.message
     assert check_admission(rendered((), {}), "dev", Admission((), ("registry-*",)), ("registry-user",)) is None
+
+
+def test_a_failure_in_a_job_without_secrets_says_that_they_are_withheld() -> None:
+    failed = Failed(FailureCategory.EXECUTION, True, "denied")
+    explained = explain_withheld(failed, {"env": {"optional": ["AWS_*"]}}, {"NYL_WITHHELD_VARIABLES": "*"})
+    assert explained == Failed(FailureCategory.CREDENTIALS, True, "denied (this job does not receive secrets)")

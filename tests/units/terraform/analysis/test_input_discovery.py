@@ -72,6 +72,10 @@ def output(expression: str) -> str:
         ('"%{ for n in ["a"] }${file("../data/${n}.json")}%{ endfor }"', {A}),
         ('[file("/etc/hosts"), file(pathexpand("~/.ssh/id.pub")), fileexists("../absent")]', set()),
         ('"${path.module}/.." # file("../data/a.json")', set()),
+        ('file(x.y.z && false ? "../data/a.json" : "../data/b.json")', {B}),
+        ('file(true && true ? "../data/a.json" : "../data/b.json")', {A}),
+        ('file(x.y.z && true ? "../data/a.json" : "../data/b.json")', {A, B}),
+        ('merge([jsondecode(file("../data/a.json"))]...)', {A}),
     ],
 )
 def test_file_functions(expression: str, expected: set[str]) -> None:
@@ -103,6 +107,7 @@ def test_resource_arguments(body: str, expected: set[str]) -> None:
         ({"variables": {"n": {"fromUnit": {"unit": "u", "output": "o"}}}}, {A, B}),
         ({"env": {"optional": ["TF_VAR_*"]}}, {A, B}),
         ({"env": {"values": {"TF_VAR_n": "b"}}}, {B}),
+        ({"env": {"values": {"fromUnit": {"unit": "u", "output": "o"}}}}, {A, B}),
     ],
 )
 def test_variable_precedence(spec: dict[str, Any], expected: set[str]) -> None:
@@ -118,6 +123,12 @@ def test_modules_are_followed_with_their_arguments_and_outputs() -> None:
     }
     main = 'module "a" {\nsource = "../m/a"\nv = {}\n}\n' + output("file(module.a.o)")
     assert added(main, {**modules, "m/a/README.md": "", "m/unused/main.tf": ""}) == {*modules, A}
+
+
+@pytest.mark.parametrize(("kind", "default", "key"), [("list", "[{}]", "0"), ("map", "{ k = {} }", '"k"')])
+def test_the_items_of_a_collection_get_their_optional_attributes(kind: str, default: str, key: str) -> None:
+    variable = f'variable "v" {{\ntype = {kind}(object({{ n = optional(string, "a") }}))\ndefault = {default}\n}}\n'
+    assert added(variable + output(f'file("../data/${{var.v[{key}].n}}.json")')) == {A}
 
 
 def test_templates_are_followed() -> None:
