@@ -140,15 +140,30 @@ def test_search_paths_can_be_empty_or_the_project_directory() -> None:
     ("entry", "problem"),
     [
         ("a." * 1200 + "a = 1", "nested more than 200 levels"),
+        ("a." * 250 + "a = 1", "nested more than 200 levels"),
         ("a = " + "[" * 3000 + "]" * 3000, "nested more than 200 levels"),
         ("a = " + "9" * 5000, "too many digits"),
         ("a = 0x" + "9" * 5000, "too many digits"),
         ("values.since = 2024-05-27", "unquoted dates"),
         ("values.ratio = nan", "`nan`"),
     ],
-    ids=["dotted-key", "arrays", "decimal", "hexadecimal", "date", "nan"],
+    ids=["dotted-key", "shorter-dotted-key", "arrays", "decimal", "hexadecimal", "date", "nan"],
 )
 def test_a_value_that_cannot_be_stored_is_reported_with_its_line(entry: str, problem: str) -> None:
     (found,) = problems_of(f"[units.Command]\n{entry}\n")
     assert found.message.startswith("nyl.toml:2: ")
+    assert problem in found.message
+
+
+@pytest.mark.parametrize(
+    ("url", "fields", "problem"),
+    [
+        ("https://user:key@charts.example.com", "", "a URL without credentials"),
+        ("charts.example.com", "", "a URL without credentials"),
+        ("https://charts.example.com", "username_secret = 'user'", "has only one of"),
+        ("https://charts.example.com", "password_secret = 'key'", "has only one of"),
+    ],
+)
+def test_a_helm_repository_needs_a_plain_url_and_both_secrets_or_none(url: str, fields: str, problem: str) -> None:
+    (found,) = problems_of(f'[helm.repositories."{url}"]\n{fields}\n')
     assert problem in found.message

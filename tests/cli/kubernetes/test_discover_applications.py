@@ -6,6 +6,9 @@ from typing import Any
 import pytest
 import yaml
 
+from nyl.kubernetes.adoption.applications import parse_application
+from nyl.kubernetes.adoption.documents import metadata_reviews
+from nyl.kubernetes.adoption.kustomizations import plugin_command
 from nyl.kubernetes.adoption.secrets import without_secrets
 from tests.support.kubernetes.adoption import IN_CLUSTER, adopt, application, config_map, rendered
 from tests.support.worlds.world import World
@@ -177,3 +180,30 @@ def test_a_disabled_application_is_reported_for_review(shop: World) -> None:
     assert ("NYL-APPLICATION-REVIEW" in stderr, str(group.relative_to(shop.root)) in stderr) == (True, True)
     *_, enabled = yaml.safe_load_all(group.read_text().replace("/web.yaml", ""))
     assert enabled["spec"]["source"]["exclude"] == []
+
+
+def test_image_updater_annotations_disable_the_release(world: World) -> None:
+    annotations = {"argocd-image-updater.argoproj.io/image-list": "web"}
+    (review,) = metadata_reviews(
+        parse_application(application(world, "web", APP, metadata={"annotations": annotations}))
+    )
+    assert ("Image Updater" in review.problem, review.disables) == (True, True)
+
+
+def test_applications_in_a_chart_are_reported_at_the_chart(shop: World) -> None:
+    shop.write("apps/Chart.yaml", "name: apps\n")
+    shop.write("apps/templates/web.yaml", yaml.safe_dump(application(shop, "web", APP)))
+    stderr = shop.nyl("discover").stderr
+    assert ("A Helm chart generates Applications" in stderr, "apps/Chart.yaml" in stderr) == (True, True)
+
+
+def test_releases_get_their_own_directory_if_the_usual_ones_are_taken(shop: World) -> None:
+    shop.write("applications/README.md", "").write("releases/README.md", "")
+    assert adopt(shop, [application(shop, "web", APP)])["web"]["file"] == "nyl-releases/default/web.yaml"
+
+
+def test_a_plugins_command_is_read_from_a_config_map_unless_definitions_differ() -> None:
+    plugin = "metadata: {name: build}\nspec:\n  init: {command: [make]}\n  generate: {command: [cat], args: [out]}\n"
+    files = {"a.yaml": yaml.safe_dump({"kind": "ConfigMap", "data": {"plugin.yaml": plugin}}).encode()}
+    assert plugin_command("build", files) == "make cat out"
+    assert plugin_command("build", files | {"b.yaml": plugin.replace("make", "true").encode()}) is None

@@ -9,7 +9,12 @@ from typing import Any
 import pytest
 import yaml
 
+from nyl.core.diagnostics import NylError
+from nyl.kubernetes.adoption.applications import parse_application
+from nyl.kubernetes.adoption.drafts import Checkout, Draft, SourceAccess
+from nyl.kubernetes.adoption.sources import add_sources
 from tests.support.kubernetes.adoption import adopt, application, by_name, config_map, rendered
+from tests.support.kubernetes.charts import MemoryTree
 from tests.support.servers.chart_server import chart_server
 from tests.support.tools import tool
 from tests.support.worlds.world import World
@@ -167,3 +172,54 @@ def test_an_application_with_helm_secrets_is_advised_to_stay_in_argo_cd(world: W
     sources = {name: {"path": "chart", "helm": {"valueFiles": [url]}} for name, url in urls.items()}
     results = adopt(world, [application(world, name, source) for name, source in sources.items()])
     assert {name for name in urls if "leave this Application in Argo CD" in str(results[name])} == {"sops", "age"}
+
+
+REMOTE_CHART = {"repoURL": "https://charts.example.com", "chart": "web", "targetRevision": "1.0.0"}
+GIT_CHART = {"repoURL": "https://git.example.com/a", "path": "app", "targetRevision": "v1"}
+
+
+def draft_of(source: dict[str, Any], files: dict[str, str | bytes]) -> Draft:
+    """Convert a source in another repository, without rendering it."""
+    spec = {"project": "default", "destination": {"name": "in-cluster", "namespace": "web"}, "source": source}
+    draft = Draft(parse_application({"metadata": {"name": "web"}, "spec": spec}), "apps")
+    add_sources(draft, SourceAccess(lambda _: Checkout(MemoryTree(files), source["repoURL"]), lambda *_: None, {}.get))
+    return draft
+
+
+@pytest.mark.parametrize(
+    ("helm", "problem"),
+    [
+        ({"namespace": "other"}, "`helm.namespace` differs"),
+        ({"kubeVersion": "1.30.0"}, "its own `kubeVersion`"),
+        ({"parameters": [{"name": "id", "value": "12345678"}]}, "id is a large integer"),
+    ],
+)
+def test_helm_options_that_may_render_differently_disable_the_release(helm: dict[str, Any], problem: str) -> None:
+    (review,) = draft_of(REMOTE_CHART | {"helm": helm}, {}).reviews
+    assert (problem in review.problem, review.disables) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("source", "helm", "problem"),
+    [
+        (REMOTE_CHART, {"valueFiles": ["a.yaml"], "parameters": [{"name": "a[0]", "value": "x"}]}, "may change a list"),
+        (REMOTE_CHART, {"parameters": [{"name": "a", "value": "${KUBE_VERSION}"}]}, "only Argo CD can set"),
+        (GIT_CHART, {"fileParameters": [{"name": "a", "path": "logo.png"}]}, "a is not a text file"),
+        (GIT_CHART, {"valueFiles": ["missing.yaml"]}, "app/missing.yaml is not a regular file"),
+    ],
+)
+def test_unsupported_helm_options_are_not_converted(source: dict[str, Any], helm: dict[str, Any], problem: str) -> None:
+    with pytest.raises(NylError, match=problem):
+        draft_of(source | {"helm": helm}, {"app/logo.png": b"\x89PNG"})
+
+
+def test_copied_values_files_get_distinct_paths_and_missing_ones_can_be_ignored() -> None:
+    helm = {"valueFiles": ["a/values.yaml", "missing.yaml", "b/values.yaml"], "ignoreMissingValueFiles": True}
+    draft = draft_of(GIT_CHART | {"helm": helm}, {"app/a/values.yaml": "a: 1", "app/b/values.yaml": "b: 1"})
+    assert draft.files == {"apps/web/values.yaml": b"a: 1", "apps/web/1/values.yaml": b"b: 1"}
+
+
+def test_an_override_file_sets_and_removes_options() -> None:
+    source = GIT_CHART | {"helm": {"releaseName": "old", "skipCrds": True}}
+    (chart,) = draft_of(source, {"app/.argocd-source-web.yaml": "helm: {releaseName: new, skipCrds: null}"}).documents
+    assert (chart["metadata"], "skipCrds" in chart["spec"]) == ({"name": "new"}, False)

@@ -193,3 +193,7 @@ def test_project_restrictions_are_reported(changes: dict[str, Any], denied: str 
     ]
     messages = "".join(warning.message for warning in permission_warnings(catalog, "argocd", lambda _: OBJECTS))
     assert denied in messages if denied else not messages
+
+
+def test_an_empty_mapping_keeps_the_existing_entries() -> None:
+    assert _customized({"metadata": {"annotations": {}}}).value["metadata"]["annotations"] == {"a": "b"}

@@ -11,6 +11,7 @@ from nyl.git.objects import ObjectReader
 from nyl.kubernetes.direct.release import DirectRelease, InputChoice, checkout_source, project_source, render_release
 from nyl.project.files.trees import CommitTree
 from tests.project.repositories import commit_all, new_repository
+from tests.support.kubernetes.charts import MemoryTree
 from tests.support.kubernetes.project import CLUSTER, GROUP, PROJECT
 from tests.support.kubernetes.session import BranchState, Site
 
@@ -323,3 +324,10 @@ def test_a_file_that_is_not_a_source_with_a_release_is_rejected(direct: Direct, 
     direct.site.write({"out/prod/_nyl/index.json": "{}", "out/prod/web.yaml": RELEASE})
     found = direct.refused(file=file)
     assert (found.code.value, file in found.message) == ("NYL-RELEASE-MISSING", True)
+
+
+def test_a_file_without_a_release_is_a_source_if_plain_manifests_are_allowed() -> None:
+    tree = MemoryTree({"a.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"})
+    assert checkout_source(tree, "a.yaml", allow_plain=True).document.name == "a.yaml"
+    with pytest.raises(NylError, match="NYL-RELEASE-MISSING"):
+        checkout_source(tree, "a.yaml")

@@ -118,3 +118,9 @@ def test_a_bad_reference_is_rejected_with_its_location(
 def test_a_component_kind_that_is_not_a_path_under_a_search_path_is_rejected(kind: str) -> None:
     with pytest.raises(NylError, match="NYL-CHART-REFERENCE"):
         component_reference(kind)
+
+
+@pytest.mark.parametrize("kind", ["https://charts.example.com#web", "git+ssh://git@example.com/charts.git"])
+def test_a_remote_component_kind_without_a_version_is_rejected(kind: str) -> None:
+    with pytest.raises(NylError, match="NYL-CHART-UNPINNED"):
+        component_reference(kind)

@@ -14,6 +14,7 @@ FIELDS: dict[tuple[str, ...], str | list[str]] = {("s", "k", "v"): "v2", ("s", "
     [
         ("s:\n  x: é  # 1\n# 2\n", "s:\n  x: é  # 1\n  k:\n    v: v2\n    l:\n    - a\n    - c\n# 2\n"),
         ("s:\n  x: |\n    t\n\n", "s:\n  x: |\n    t\n  k:\n    v: v2\n    l:\n    - a\n    - c\n\n"),
+        ("s: {}  # 1\n", "s: {k: {v: v2, l: [\n  a,\n  c,\n]}}  # 1\n"),
         ("s: {x: 1}  # 1\n", "s: {x: 1, k: {v: v2, l: [\n  a,\n  c,\n]}}  # 1\n"),
         ("s:\n  k: {v: 'v1', l: [b, c, # 1\n   ]}\n", "s:\n  k: {v: 'v2', l: [\n    a,\n    c, # 1\n  ]}\n"),
         (

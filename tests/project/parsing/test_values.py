@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 from jsonschema import Draft202012Validator
 
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Location, NylError
 from nyl.core.yaml.io import load_documents
 from nyl.project.parsing.envelope_scan import UNIT_KINDS
-from nyl.project.parsing.values import bundle_kinds, kubernetes_kinds, resource_kinds, schema_of
+from nyl.project.parsing.values import bundle_kinds, kubernetes_kinds, resource_kinds, schema_of, unknown_kind
 from nyl.units.registry import DriverRegistry
 from tests.project.builders import ENVIRONMENT, UNIT, Kinds
 from tests.support.kubernetes.project import CLUSTER, GROUP, PROJECT_DEFINITION, RELEASE, TARGET
@@ -60,3 +60,8 @@ def undescribed(schema: Any, definitions: Mapping[str, Any], path: str) -> Itera
 def test_every_field_has_a_description(kind: str) -> None:
     schema = schema_of(kind, DriverRegistry())
     assert list(undescribed(schema, schema.get("$defs", {}), kind)) == []
+
+
+def test_a_kind_of_an_api_version_without_drivers_suggests_installing_one() -> None:
+    error = unknown_kind("Database", "example.com/v1", (), Location("db.yaml", 2))
+    assert error.diagnostic.fix.startswith("install the driver's package")

@@ -4,7 +4,7 @@ import pytest
 
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold import workflow_updates
-from nyl.project.scaffold.existing_workflows import nyl_workflow_paths
+from nyl.project.scaffold.existing_workflows import carry_over, form_lacks_environment, nyl_workflow_paths
 from nyl.project.scaffold.workflow_check import github_files
 from nyl.project.scaffold.workflow_templates import Usage, render_workflows, with_header
 from tests.engine.projects import workspace
@@ -61,3 +61,31 @@ def test_self_repository_references_are_kept_and_reach_new_workflows(world, migr
 def test_the_local_action_is_deleted_only_if_no_workflow_uses_it(world, name, uses, is_kept):
     world.write(f".github/workflows/{name}.yml", f"jobs: {{a: {{steps: [uses: {uses}]}}}}")
     assert any(change.verb == "delete" for change in update(world, "acme/nyl@v1").changes) != is_kept
+
+
+@pytest.mark.parametrize(
+    ("before", "added", "lost"),
+    [
+        (b"", b'[github]\nvariables = ["REGION"]\n', ()),
+        (b"# a\r\n# b", b'\r\n\r\n[github]\r\nvariables = ["REGION"]\r\n', ()),
+        (b"[github]\nvariables = ['REGION']\n", b"", ()),
+        (b"[github]\n", b"", ('variables = ["REGION"]',)),
+    ],
+)
+def test_settings_are_carried_over_only_into_a_new_github_section(before, added, lost):
+    files = {".github/workflows/nyl-plan.yml": b"env:\n  REGION: ${{vars.region}}\n"}
+    assert carry_over(files, before) == (before + added, lost)
+
+
+@pytest.mark.parametrize(("field_type", "is_lacking"), [("environment", True), ("string", False)])
+def test_a_form_without_options_lacks_a_new_environment_unless_it_takes_any_text(field_type, is_lacking):
+    form = f"on:\n  workflow_dispatch:\n    inputs:\n      environment: {{type: {field_type}}}\n"
+    assert form_lacks_environment({".github/workflows/nyl-operate.yml": form.encode()}, "prod") == is_lacking
+
+
+@pytest.mark.parametrize(("prefix", "actions"), [("", ["azure/setup-helm"]), ("# ", [])])
+def test_a_retired_pin_gets_a_replacement_unless_it_is_commented_out(world, prefix, actions):
+    world.write(
+        f"{ACTION}-setup/action.yml", f"{prefix}- uses: azure/setup-helm@1a275c3b69536ee54be43f2070a358922e12c8d4"
+    )
+    assert [pin.partition("@")[0] for pin in workflow_updates.retired_pins(world.root)] == actions

@@ -76,6 +76,7 @@ def test_a_reference_in_a_string_is_not_fixed_with_tojson(template: str) -> None
         ("{% macro f(y) %}{{ y }}{% endmacro %}{{ f(x) }}", None, None),
         ("{% filter b64encode %}{{ x }}{% endfilter %}", "é #", "w6kgIw=="),
         ("[{{ x.items }}, {{ x.items() | length }}, {{ x.keys | default(3) }}]", {"items": 7}, [7, 1, 3]),
+        ("|\n  b:\n    {{ x | to_yaml }}", {"c": 1, "d": 2}, "b:\n  c: 1\n  d: 2\n"),
         ("{{ x[80] }}", {"80": "http"}, "http"),
         ("[{{ x | default(1) | string }}, {{ '{:d}'.format(x) }}, {{ '%d' % x }}]", 2**60, [2**60] * 3),
         ("|\n  ${#y}\n  {{ x }}{# gone #}\n  ${#}", "kept", "${#y}\nkept\n${#}\n"),

@@ -314,3 +314,8 @@ def test_fix_matches_the_template_error(text: str, advice: str) -> None:
 def test_raw_blocks_keep_other_template_syntax() -> None:
     text = "{{.Id}} ${{ github.sha }} ${#array[@]}"
     assert render("{% raw %}" + text + "{% endraw %}") == text
+
+
+def test_a_loop_over_an_iterator_counts_toward_the_limit_of_steps() -> None:
+    text = "{% for a in range(3) %}{% for b in range(90000) | reverse %}{% endfor %}{% endfor %}"
+    assert "loop iterations" in refusal(text)
