@@ -508,3 +508,48 @@ def test_a_requested_variable_fails_without_a_value_and_yields_to_a_variable_fil
 
     world.write("app/terraform.tfvars", 'size = "from-file"').commit()
     assert "from-file" in world.plan(environ={"TF_VAR_size": "exported"}).stdout
+
+
+def test_a_default_env_must_list_the_variables_of_a_terragrunt_unit(world: World) -> None:
+    world.write("nyl.toml", '[units.Terraform.env]\noptional = ["GOOGLE_*"]\n')
+    world.write("a/main.tf", root("a")).write("a/terragrunt.hcl", "")
+    [unit] = world.report("discover", "--kind", "Terraform").json["details"]["units"]
+    assert "AWS_*" in str(unit["review"])
+
+
+def test_a_module_whose_kind_differs_by_environment_gets_a_file_for_each(world: World) -> None:
+    for name, tool in {"dev": "opentofu", "prod": "terraform"}.items():
+        world.write(f"envs/{name}/app/main.tf", root(name)).write(f"envs/{name}/app/.{tool}-version", "1.9.0")
+    units = world.report("discover").json["details"]["units"]
+    assert {unit["file"]: unit["kind"] for unit in units} == {
+        "units/app-dev.yaml": "OpenTofu",
+        "units/app-prod.yaml": "Terraform",
+    }
+
+
+def test_a_new_environment_does_not_select_the_existing_units(world: World) -> None:
+    world.environment("dev").unit("db").write("envs/prod/app/main.tf", root("app")).nyl("discover", "--write")
+    prod = yaml.safe_load((world.project / "environments/prod.yaml").read_text())
+    assert prod["spec"]["unitSelector"] == {"matchLabels": {"discovered": "true"}}
+
+
+@pytest.mark.slow
+def test_an_edited_unit_is_not_enabled_in_another_environment(world: World) -> None:
+    world.write("envs/dev/app/main.tf", root("dev")).write("envs/prod/app/main.tf", root("prod"))
+    world.nyl("discover", "--write", "-e", "dev", "envs/dev")
+    file = world.project / "units/app.yaml"
+    file.write_text(file.read_text().replace("spec:\n", "spec:\n  variables: {size: 1}\n"))
+    before = file.read_text()
+    report = world.report("discover", "--write", "-e", "prod", "envs/prod").json
+    assert "have the right spec.variables for prod?" in str(report)
+    assert file.read_text() == before
+
+
+@pytest.mark.slow
+def test_an_atlantis_project_runs_after_a_unit_that_exists_already(world: World) -> None:
+    projects = [{"dir": "live/net", "name": "n"}, {"dir": "live/app", "depends_on": ["n"]}]
+    world.write("atlantis.yaml", yaml.safe_dump({"projects": projects}))
+    world.write("live/net/main.tf", root("net")).write("live/app/main.tf", root("app"))
+    world.nyl("discover", "--write", "live/net")
+    [app] = world.report("discover").json["details"]["units"]
+    assert app["dependsOn"] == ["net"]

@@ -58,3 +58,15 @@ def test_only_the_old_environments_hold_satisfies_require_hold(world: World) -> 
 
     hold(workspace(world), StateOperation("hold", "dev"), ["db"], "moving")
     assert move(workspace(world)).details["moved"] == ["db"]
+
+
+@pytest.mark.slow
+def test_a_unit_is_not_moved_while_its_kind_changes(world: World) -> None:
+    for name in ("dev", "shared"):
+        world.environment(name, unitSelector={"matchLabels": {"in": name}})
+    reconciled(initialised(world.unit("db", labels={"in": "dev"}), "dev", "shared"))
+    metadata = "metadata: {name: db, labels: {in: shared}}"
+    text = f"apiVersion: units.gitops.nyl/v1\nkind: OpenTofu\n{metadata}\nspec: {{source: {{path: db}}}}\n"
+    world.write("units/db.yaml", text).write("db/main.tf", "").commit()
+    move = partial(move_units, workspace(world), StateOperation("state-move", "shared"), "dev", ["db"])
+    assert "it has kind OpenTofu in shared" in refusal(move, Code.MOVE_INVALID)

@@ -266,3 +266,10 @@ def test_a_push_of_targets_that_overlap_is_rejected_and_names_both(world: World)
     assert found.code is Code.TARGET_OVERLAP
     assert "z.yaml:1" in found.message
     assert "target.yaml:1" in found.message
+
+
+def test_the_working_directorys_error_is_raised_if_git_dir_fails_too(known: World, tmp_path: Path) -> None:
+    push = Push("origin", "", [PushedRef(MAIN, UNKNOWN, None)])
+    with pytest.raises(NylError) as caught:
+        check_push_from(known.root, known.environ | {"GIT_DIR": str(tmp_path)}, SystemClock(), push)
+    assert caught.value.diagnostic.code is Code.PUSH_INPUT

@@ -3,8 +3,9 @@
 import pytest
 
 from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.state import forget_change
+from nyl.engine.commands.state import _deletion_change, forget_change
 from nyl.engine.rules.holds import apply_hold
 from nyl.state.model.documents import (
     Deletion,
@@ -79,3 +80,12 @@ def test_evidence_that_only_a_forgotten_unit_needed_is_removed_with_it() -> None
     document = DROPPED["a pending teardown"]
     state = snapshot((document, observed(condition=uncertain())), evidence={RUN: late})
     assert forget_change(state, ["db"]).transition.consumes.evidence == {RUN}
+
+
+def test_a_state_with_tombstones_is_not_deleted_until_they_are_forgotten() -> None:
+    state = snapshot(*((desired(name, lifecycle=LifecycleState.RETAINED), None) for name in "abcdefghij"))
+    with pytest.raises(NylError) as caught:
+        _deletion_change(state)
+    error = caught.value.diagnostic
+    assert error.message == "The state of dev still has 10 units: a, b, c, d, e, f, g, h and 2 more."
+    assert error.fix.endswith("or drop the tombstone a with `nyl state forget -e dev --unit a`")

@@ -10,6 +10,7 @@ from nyl.engine.commands.verify_reports import (
     ReceiptVerification,
     changed_attestations,
     changed_observations,
+    failed_check_warnings,
     is_receipt_unchanged,
     to_observations,
     verify_drift_warning,
@@ -175,3 +176,22 @@ def test_the_warning_offers_a_hold_only_if_drift_is_repaired_automatically(repai
     assert warning.fix.startswith("to keep the change, add it to the code")
     assert ("hold" in warning.fix) is offers_hold
     assert ("unrelated commit" in warning.message) is offers_hold
+
+
+def test_the_summary_names_the_failed_checks() -> None:
+    row = replace(look(Verified(False)).report, failed_checks={"check.site": ["down"], "check.api": []})
+    assert verify_summary([row]) == {"units": {"db": {"finding": "clean", "failedChecks": ["check.api", "check.site"]}}}
+
+
+@pytest.mark.parametrize(
+    ("outcome", "texts", "endings"),
+    [
+        (Verified(False), ["It is\n down", "slow"], [": It is down", ": slow"]),
+        (Verified(False), [], [""]),
+        (BROKEN, [], [" in an earlier verification, and could not run again"]),
+    ],
+)
+def test_a_failed_check_has_a_warning_even_without_a_message(outcome, texts, endings) -> None:
+    row = replace(look(outcome).report, failed_checks={"check.site": texts})
+    messages = [each.message for each in failed_check_warnings("dev", row)]
+    assert messages == [f"`check.site` of unit db failed{ending}" for ending in endings]

@@ -68,6 +68,12 @@ def test_a_later_environment_gets_no_file_or_workspace_of_another(
     assert {name: rendered(text, name)[field] for name in (*values, "qa")} == {**values, "qa": expected}
 
 
+def test_every_environment_keeps_its_workspace_if_one_needs_quotes() -> None:
+    specs = {"dev": {"workspace": "app-dev"}, "prod": {"workspace": " app"}}
+    text = f"spec:\n{fields_yaml(specs)}"
+    assert {name: rendered(text, name) for name in specs} == specs
+
+
 def test_an_environment_is_added_to_the_enabled_line_of_an_earlier_release() -> None:
     text = with_enabled_environment('  enabled: {{ environment.metadata.name in ["dev"] }}\n', "prod")
     assert yaml.safe_load(text) == {"enabled": '{{ (environment.metadata.name in ["dev", "prod"]) | native }}'}
