@@ -12,7 +12,7 @@ class Code(Enum):
     """A stable diagnostic code.
 
     `exit` is the exit code if the diagnostic is reported as an error. It is `Exit.ERROR` unless the member names
-    another. A code with `Exit.OK` never fails a command by itself.
+    another. A code with `Exit.OK` does not cause a command to fail.
     """
 
     exit: Exit

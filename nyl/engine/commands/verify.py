@@ -366,7 +366,7 @@ class _Verifier:
             safe=recovery_policy(recorded.unit, recorded.document.resolved_spec) is RecoveryPolicy.CONVERGE,
             repair=self._drift_repair,
             policy=effective_policy(recorded.unit.rendered.approval, observed),
-            repaired=repair_of(observed) is not None,  # by hand, with `nyl exec`
+            repaired=repair_of(observed) is not None,  # manually, with `nyl exec`
             has_plan=recorded.unit.reports_digest,
         )
 

@@ -126,7 +126,7 @@ class DriftedUnit(Struct, frozen=True):
     policy: ApprovalPolicy | None = None
     """The effective approval policy."""
     repaired: bool = False
-    """Whether a person repaired the unit by hand with `nyl exec`. It then runs once approved, whatever `repair` is."""
+    """Whether a person repaired the unit with `nyl exec`. It then runs once approved, whatever `repair` is."""
     has_plan: bool = False
     """Whether its driver reports a change digest, with which a person can approve the plan."""
 

@@ -338,7 +338,7 @@ def _needs_reapply_at_kept_commit(unit: CheckedUnit, resolution: Resolution, led
     """Return whether to advise --reapply for a unit that stays at a kept commit.
 
     `resolution` compares the unit with the source commit, which is not being deployed. Even a unit that is ready will
-    therefore not run by itself, and needs the advice.
+    therefore not run automatically, and needs the advice.
     """
     recorded = ledger.snapshot.desired.get(unit.name)
     if recorded is None or recorded.hold is not None or recorded.lifecycle is not LifecycleState.ACTIVE:

@@ -1,4 +1,4 @@
-"""Request and withdraw teardowns for `nyl preview up`, so that nobody has to run them by hand.
+"""Request and withdraw teardowns for `nyl preview up`, so that they need no manual step.
 
 `deployment.py` handles these cases, in this order:
 

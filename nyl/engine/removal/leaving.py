@@ -472,7 +472,7 @@ def remaining_resources(document: DesiredUnit, observed: ObservedUnit | None) ->
 
 
 def _confirmed_by(document: DesiredUnit) -> str:
-    """Name the operator who confirmed that the resources are gone. The text is empty if nobody did."""
+    """Name the operator who confirmed that the resources are gone. The text is empty without a confirmation."""
     request = document.deletion.requested if document.deletion else None
     if request is None or not request.confirm_removed:
         return ""

@@ -37,7 +37,7 @@ KUSTOMIZATION = "@kustomization/"
 TREE = "@tree/"
 """Key prefix of a remote directory, followed by `<url>@<commit>/<path>`."""
 FILE = "@file/"
-"""Key prefix of a remote file that is vendored by itself, and not as part of a `TREE`."""
+"""Key prefix of a remote file that is vendored separately, and not as part of a `TREE`."""
 LINK = "@link/"
 """Key prefix of the target of a symlink that was followed, in the vendor snapshot and in a tree's index."""
 _TITLES = {

@@ -71,7 +71,7 @@ class RootModule:
         var_files = [(tree, path) for path in automatic_var_files(tree, directory)]
         var_files += [(self._project.tree, self._project.locate(path)) for path in spec.get("varFiles", ())]
         self.var_files = tuple(path for _, path in var_files)
-        """The variable files that Terraform loads by itself, such as `terraform.tfvars`, and then `spec.varFiles`."""
+        """The automatically loaded variable files, such as `terraform.tfvars`, and then `spec.varFiles`."""
         self._variables = RootVariables(spec, var_files)
         """Looks up an input variable. `spec.variables` overrides the variable files, which override `TF_VAR_*`."""
         self.module = self._file_reads.module(directory)
