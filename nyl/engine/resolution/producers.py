@@ -1,4 +1,4 @@
-"""Read the outputs and artifacts of producers, including those in other environments.
+"""Read a producer's outputs and artifacts, also in another environment, or explain why its consumer must wait.
 
 Suppose that `prod/app` reads an output of `shared/net`. `ForeignProducers` finds the record of `net` in the state of
 `shared`, and returns its receipt or why `app` must wait. `prod` may deploy an older commit than `shared`, so the unit
@@ -12,6 +12,9 @@ or its environment may since have been renamed, moved or removed. The lookup has
 
 An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed. Before a promotion,
 `lasting_obstacle` looks for such producers. See docs/guide/outputs.md.
+
+`Resolver` looks up the producers in the consumer's own environment. In any environment, `require_attestations` then
+withholds a receipt until the tests that the consumer requires have passed.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -22,12 +25,13 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.pointers import get
 from nyl.core.sentences import Clauses, Sentence, command, phrased
 from nyl.core.structs import replace
 from nyl.engine.model.references import Reference
 from nyl.engine.model.requests import Selection, SourceChoice
+from nyl.engine.model.results import AttestationReport, AttestationStatus
 from nyl.engine.model.stops import Awaited
 from nyl.engine.prepare.environment import RenderedEnvironment
 from nyl.engine.prepare.invocation import open_invocation
@@ -38,7 +42,16 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States, stored_artifact
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.attestations import Dependencies, may_verify, upstream_runs
+from nyl.engine.rules.attestations import (
+    Dependencies,
+    describe_unmet,
+    document_reports,
+    may_verify,
+    preview_retest,
+    unmet_remedy,
+    upstream_runs,
+)
+from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.former_units import former_units
 from nyl.engine.rules.lifecycle import abandon_command, is_in_progress, is_permitted, without_teardown_condition
 from nyl.git.history import fetch_merge_base, search_history
@@ -58,6 +71,13 @@ _ERRORS_BEFORE_STATE_MOVE = (Code.STATE_MISSING, Code.STATE_FOREIGN)
 
 _Obstacles = Mapping[str, str]
 """Unit -> why it is unavailable. Unlisted units are available."""
+
+_WHY_UNREADABLE = {
+    DecisionStatus.FAILED: "failed",
+    DecisionStatus.UNCERTAIN: "is uncertain",
+    DecisionStatus.HELD: phrased("is held and has no receipt", "is held and not deployed"),
+    DecisionStatus.AWAITING_APPROVAL: "waits for an approval",
+}
 
 
 class ProducerReceipt(Struct, frozen=True):
@@ -109,7 +129,7 @@ class Unavailable(Struct, frozen=True):
 
     reason: str
     warnings: tuple[Diagnostic, ...] = ()
-    """One per required attestation that has not passed."""
+    """One per required attestation that has not passed, or one with the `fix`."""
     is_pending: bool = False
     """Whether the producer only has to run, for example because it has no receipt yet."""
     fix: str = ""
@@ -123,6 +143,12 @@ class Unavailable(Struct, frozen=True):
     def until_run(cls, producer: str, why: str) -> "Unavailable":
         """Describe a producer in the consumer's own environment that has yet to run."""
         return cls(Clauses(Awaited(producer, why)))
+
+    @property
+    def awaits_attestation(self) -> bool:
+        """Whether the producer has a receipt, but an attestation that the consumer requires has not passed."""
+        # The only warning that is not about an attestation is that of `with_fix_as_warning`, which needs a `fix`.
+        return bool(self.warnings) and not self.fix
 
 
 class UpstreamOutcome(Struct, frozen=True):
@@ -190,6 +216,85 @@ def recorded_producer_receipt(
     # Attestations of an earlier receipt do not count.
     receipt_attestations = document_for(attestations, receipt_subject(observed))
     return ProducerReceipt(receipt, provenance, artifact, receipt_attestations, declared=declared_names(desired.spec))
+
+
+def unreadable_producer(name: str, decision: Decision) -> Unavailable:
+    """Explain why the consumers of a unit in their own environment cannot read it."""
+    repeats_execution = decision.drifted or decision.repaired or decision.forced
+    if decision.status is DecisionStatus.READY and repeats_execution:
+        return Unavailable.until_run(name, "must run again first")
+    if decision.status in _WHY_UNREADABLE:
+        return Unavailable(Sentence(f"{name} ", _WHY_UNREADABLE[decision.status]))
+    if decision.status is DecisionStatus.BLOCKED:
+        return Unavailable.until_run(name, "is blocked")
+    return Unavailable.until_run(name, "has no current receipt")
+
+
+def with_fix_as_warning(
+    environment: str, consumer: CheckedUnit, address: UnitAddress, producer: ProducerReceipt | Unavailable
+) -> ProducerReceipt | Unavailable:
+    """Add the warning that tells a blocked consumer how to make its producer readable."""
+    if isinstance(producer, ProducerReceipt) or not producer.fix:
+        return producer
+    warning = Diagnostic(
+        Code.DEPENDENCY_UNAVAILABLE,
+        Sentence(f"unit {consumer.name} is blocked: ", producer.reason),
+        producer.fix,
+        Severity.WARNING,
+        environment,
+        consumer.name,
+        consumer.rendered.location,
+        related=str(address),
+    )
+    return replace(producer, warnings=(warning,))
+
+
+def require_attestations(
+    environment: str,
+    consumer: CheckedUnit,
+    address: UnitAddress,
+    producer: ProducerReceipt | Unavailable,
+    *,
+    in_preview: bool,
+) -> ProducerReceipt | Unavailable:
+    """Return `producer`, or why the consumer may not read its receipt yet. `in_preview` describes the producer."""
+    requirements = [requirement for requirement in consumer.requirements if requirement.producer == address]
+    if not requirements or isinstance(producer, Unavailable):
+        return producer
+    names = {name for requirement in requirements for name in requirement.names}
+    if any(requirement.all_declared for requirement in requirements):
+        names.update(producer.declared)
+    # An empty list would pass, and the consumer would run after a producer that nothing has tested.
+    if not names:
+        return Unavailable(f"{address} declares no attestations")
+    external = {name for requirement in requirements for name in requirement.external}
+    reports = document_reports(sorted(names), producer.attestations, external)
+    unmet = [report for report in reports if report.status is not AttestationStatus.PASS]
+    if not unmet:
+        return producer
+    unmet = [replace(each, verifiable=producer.verifiable, needs_approval=producer.needs_approval) for each in unmet]
+    warnings = tuple(_unmet_warning(environment, consumer, address, report, in_preview=in_preview) for report in unmet)
+    return Unavailable("; ".join(describe_unmet(report, address) for report in unmet), warnings)
+
+
+def _unmet_warning(
+    environment: str, consumer: CheckedUnit, address: UnitAddress, report: AttestationReport, *, in_preview: bool
+) -> Diagnostic:
+    has_failed = report.status is AttestationStatus.FAIL
+    own_test_failed = has_failed and not report.external
+    if in_preview and own_test_failed:
+        fix = preview_retest(environment, report.status)
+    else:
+        fix = Sentence(unmet_remedy(report, address, environment), ", then run ", command("reconcile", environment))
+    return Diagnostic(
+        Code.ATTESTATION_FAILING if has_failed else Code.ATTESTATION_PENDING,
+        f"unit {consumer.name} is blocked: {describe_unmet(report, address)}",
+        fix,
+        Severity.WARNING,
+        environment,
+        consumer.name,
+        consumer.rendered.location,
+    )
 
 
 def dependencies_of(unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]) -> Dependencies:

@@ -35,19 +35,24 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import Clauses, Sentence, command, phrased
+from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.core.yaml.scalars import exceeded_limit
 from nyl.engine.model.references import dependents_of, substitute
-from nyl.engine.model.results import AttestationReport, AttestationStatus
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, declared_inputs, recovery_policy, unchanged_completion
-from nyl.engine.resolution.producers import ProducerReceipt, Unavailable, dependencies_of
+from nyl.engine.resolution.producers import (
+    ProducerReceipt,
+    Unavailable,
+    dependencies_of,
+    require_attestations,
+    unreadable_producer,
+    with_fix_as_warning,
+)
 from nyl.engine.rules.attempts import attempts_of
-from nyl.engine.rules.attestations import describe_unmet, document_reports, preview_retest, unmet_remedy
 from nyl.engine.rules.decision import (
     Candidate,
     Decision,
@@ -106,13 +111,6 @@ RotatedSecrets = Callable[[str, ObservedUnit | None], tuple[str, ...]]
 _Producers = Mapping[UnitAddress, ProducerReceipt | Unavailable]
 
 _WANTS_TO_RUN = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
-
-_WHY_UNREADABLE = {
-    DecisionStatus.FAILED: "failed",
-    DecisionStatus.UNCERTAIN: "is uncertain",
-    DecisionStatus.HELD: phrased("is held and has no receipt", "is held and not deployed"),
-    DecisionStatus.AWAITING_APPROVAL: "waits for an approval",
-}
 
 
 class Resolution(Struct, frozen=True):
@@ -510,7 +508,7 @@ class Resolver:
 
     def _resolve_waiting(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
         """Block a unit until its producers are readable."""
-        awaits_attestations = all(_has_unmet_attestation(producer) for producer in _unavailable(producers))
+        awaits_attestations = all(producer.awaits_attestation for producer in _unavailable(producers))
         cause = Cause.ATTESTATION if awaits_attestations else Cause.PRODUCER
         decision = decide_blocked(why_blocked, self.ledger.observed_of(unit.name), cause)
         return Resolution(decision, producers=producers)
@@ -808,7 +806,7 @@ class Resolver:
             found[UnitAddress(need)] = self._producer_in_environment(need)
         for address in sorted(unit.foreign, key=str):
             foreign = self._foreign_producer(address)
-            found[address] = _with_fix_as_warning(self.ledger.snapshot.environment, unit, address, foreign)
+            found[address] = with_fix_as_warning(self.ledger.snapshot.environment, unit, address, foreign)
         for address in {requirement.producer for requirement in unit.requirements}:
             found[address] = self._attested_producer(unit, address, found[address])
         for address in unit.rendered.inferred:
@@ -835,7 +833,7 @@ class Resolver:
         """Make a producer unavailable to a unit until the attestations that the unit requires have passed."""
         snapshot = self.ledger.snapshot
         in_preview = address.environment is None and snapshot.record.preview is not None
-        attested = _require_attestations(snapshot.environment, unit, address, producer, in_preview=in_preview)
+        attested = require_attestations(snapshot.environment, unit, address, producer, in_preview=in_preview)
         if attested is producer:
             return producer
         # A reconcile repeats this test itself, so the operator must not be told to record a pass.
@@ -853,10 +851,10 @@ class Resolver:
         provenance = self.ledger.provenance_of(name)
         # A consumer must not run with outputs that its producer is about to replace.
         if not resolution.decision.readable:
-            return _unreadable(name, resolution.decision)
+            return unreadable_producer(name, resolution.decision)
         # A held unit counts as readable, but may never have run.
         if receipt is None or provenance is None:
-            return _unreadable(name, resolution.decision)
+            return unreadable_producer(name, resolution.decision)
         producer = ProducerReceipt(receipt, provenance, self.ledger.artifact, self.ledger.attestations.of(name))
         return producer.with_retest_facts(self._units[name])
 
@@ -866,26 +864,8 @@ def _is_slow_to_evaluate(unit: CheckedUnit) -> bool:
     return completes_spec or bool(declared_inputs(unit).fingerprint)
 
 
-def _unreadable(name: str, decision: Decision) -> Unavailable:
-    """Explain why the consumers of a unit in their own environment cannot read it."""
-    repeats_execution = decision.drifted or decision.repaired or decision.forced
-    if decision.status is DecisionStatus.READY and repeats_execution:
-        return Unavailable.until_run(name, "must run again first")
-    if decision.status in _WHY_UNREADABLE:
-        return Unavailable(Sentence(f"{name} ", _WHY_UNREADABLE[decision.status]))
-    if decision.status is DecisionStatus.BLOCKED:
-        return Unavailable.until_run(name, "is blocked")
-    return Unavailable.until_run(name, "has no current receipt")
-
-
 def _unavailable(producers: _Producers) -> list[Unavailable]:
     return [producer for producer in producers.values() if isinstance(producer, Unavailable)]
-
-
-def _has_unmet_attestation(producer: Unavailable) -> bool:
-    # `_require_attestations` adds a warning for each unmet attestation. The only other warning is that of
-    # `_with_fix_as_warning`, whose producer has a `fix`. A warning without a `fix` thus means an unmet attestation.
-    return bool(producer.warnings) and not producer.fix
 
 
 def _why_unavailable(producers: _Producers) -> Clauses:
@@ -911,71 +891,4 @@ def _size_error(unit: CheckedUnit, resolved_spec: Mapping[str, Any] | None) -> N
         "reference smaller outputs, or store the data elsewhere and pass its address",
         unit=unit.name,
         location=unit.rendered.location,
-    )
-
-
-def _with_fix_as_warning(
-    environment: str, consumer: CheckedUnit, address: UnitAddress, producer: ProducerReceipt | Unavailable
-) -> ProducerReceipt | Unavailable:
-    """Add the warning that tells a blocked consumer how to make its producer readable."""
-    if isinstance(producer, ProducerReceipt) or not producer.fix:
-        return producer
-    warning = Diagnostic(
-        Code.DEPENDENCY_UNAVAILABLE,
-        Sentence(f"unit {consumer.name} is blocked: ", producer.reason),
-        producer.fix,
-        Severity.WARNING,
-        environment,
-        consumer.name,
-        consumer.rendered.location,
-        related=str(address),
-    )
-    return replace(producer, warnings=(warning,))
-
-
-def _require_attestations(
-    environment: str,
-    consumer: CheckedUnit,
-    address: UnitAddress,
-    producer: ProducerReceipt | Unavailable,
-    *,
-    in_preview: bool,
-) -> ProducerReceipt | Unavailable:
-    """Return `producer`, or why the consumer may not read its receipt yet. `in_preview` describes the producer."""
-    requirements = [requirement for requirement in consumer.requirements if requirement.producer == address]
-    if not requirements or isinstance(producer, Unavailable):
-        return producer
-    names = {name for requirement in requirements for name in requirement.names}
-    if any(requirement.all_declared for requirement in requirements):
-        names.update(producer.declared)
-    # An empty list would pass, and the consumer would run after a producer that nothing has tested.
-    if not names:
-        return Unavailable(f"{address} declares no attestations")
-    external = {name for requirement in requirements for name in requirement.external}
-    reports = document_reports(sorted(names), producer.attestations, external)
-    unmet = [report for report in reports if report.status is not AttestationStatus.PASS]
-    if not unmet:
-        return producer
-    unmet = [replace(each, verifiable=producer.verifiable, needs_approval=producer.needs_approval) for each in unmet]
-    warnings = tuple(_unmet_warning(environment, consumer, address, report, in_preview=in_preview) for report in unmet)
-    return Unavailable("; ".join(describe_unmet(report, address) for report in unmet), warnings)
-
-
-def _unmet_warning(
-    environment: str, consumer: CheckedUnit, address: UnitAddress, report: AttestationReport, *, in_preview: bool
-) -> Diagnostic:
-    has_failed = report.status is AttestationStatus.FAIL
-    own_test_failed = has_failed and not report.external
-    if in_preview and own_test_failed:
-        fix = preview_retest(environment, report.status)
-    else:
-        fix = Sentence(unmet_remedy(report, address, environment), ", then run ", command("reconcile", environment))
-    return Diagnostic(
-        Code.ATTESTATION_FAILING if has_failed else Code.ATTESTATION_PENDING,
-        f"unit {consumer.name} is blocked: {describe_unmet(report, address)}",
-        fix,
-        Severity.WARNING,
-        environment,
-        consumer.name,
-        consumer.rendered.location,
     )
