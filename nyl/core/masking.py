@@ -225,9 +225,11 @@ class DisplayMasker(Masker):
         super().add(*values)
         self.portable.add(*values)
         # Suppose that a secret is `pin: 4711`, and Terraform reports `4711` as sensitive. It must not be hashed.
-        # Members are searched too, because JSON may escape their characters.
+        # Members are searched too, because JSON may escape their characters. Earlier values are checked again, because
+        # `add` may have registered their secret since.
         secrets = [text for secret in self.secrets._known.secrets for text in _with_members(secret)]
-        self.unhashable.add(*(value for value in values if any(value in secret for secret in secrets)))
+        hidden = self.portable._known.secrets
+        self.unhashable.add(*(value for value in hidden if any(value in secret for secret in secrets)))
 
     def hide_variables(self, values: Iterable[str], names: Collection[str] = ()) -> None:
         """Mask the values of secret variables in text only, unless they are part of one of the `names`."""

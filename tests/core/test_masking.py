@@ -242,6 +242,13 @@ def test_a_key_from_a_secret_gets_no_suffix_even_if_terraform_marks_it_as_sensit
     assert re.fullmatch(r'disk\.a\["\*\*\*"\] \(\w{8}\)', mask_address('disk.a["invoices"]', masker, None))
 
 
+def test_a_hidden_key_gets_no_suffix_once_a_later_secret_contains_it() -> None:
+    masker = tool_masker((), {}, (), ())
+    masker.hide("orders")
+    masker.add("orders,search")
+    assert mask_address('disk.a["orders"]', masker, None) == 'disk.a["***"]'
+
+
 CREDENTIALS = {
     "google": '{"type": "service_account", "project_id": "shop", "private_key_id": "%s"}',
     "kubeconfig": '{"apiVersion": "v1", "kind": "Config", "users": [{"name": "ci", "user": {"token": "%s"}}]}',
