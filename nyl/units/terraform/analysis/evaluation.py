@@ -283,13 +283,14 @@ class Scope:
             case "jsondecode" | "yamldecode", [["call", ["file", _], path]]:
                 return apply(self._reads.decode, self.evaluate(path, frame))
         if name.startswith("file") or name == "templatefile":
-            return either(self._read(name, arguments, Location(frame.files[-1], line), frame))
+            padded = [*arguments, ANY, ANY]  # a missing argument is unknown
+            return either(self._read(name, padded, Location(frame.files[-1], line), frame))
         function = self._reads.absolute if name == "abspath" else FUNCTIONS.get(name)
         return self._apply(function, arguments) if function else ANY
 
     def _read(self, function: str, arguments: Sequence[Value], location: Location, frame: Frame) -> Iterator[Value]:
         """Report the files that a function such as `file` or `fileset` reads, and yield its possible results."""
-        paths, pattern_or_variables, *_ = (*arguments, ANY, ANY)  # a missing argument is unknown
+        paths, pattern_or_variables, *_ = arguments
         for path in _possible_strings(paths):
             if function == "fileset":
                 patterns = _possible_strings(pattern_or_variables)
