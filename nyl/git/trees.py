@@ -7,6 +7,7 @@
 `TreeListing` wraps those records as a mapping, and decodes only the ones that a caller looks up.
 """
 
+import os
 import re
 from bisect import bisect_left
 from collections.abc import Callable, Collection, ItemsView, Iterable, Iterator, Mapping, ValuesView
@@ -70,6 +71,12 @@ class TreeListing(Mapping[str, TreeEntry]):
         self._offsets = [0, *(match.end() for match in _RECORD_END.finditer(listing))]
         self._offsets.pop()  # No record follows the last NUL.
         self._globs: dict[str, tuple[str, ...]] = {}
+
+    @classmethod
+    def of(cls, entries: Mapping[str, TreeEntry]) -> "TreeListing":
+        """Build a listing from files by path. It has one record per file, `MODE OID<tab>PATH<NUL>`, in Git's order."""
+        records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
+        return cls(os.fsencode("".join(records)))
 
     def __len__(self) -> int:
         return len(self._offsets)

@@ -4,10 +4,10 @@ This does not use the tables of the library rich, which take half a second for 1
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 
-from nyl.report.terminal import clipped, colored, display_width, inert_lines, one_line, terminal_width
+from nyl.report.terminal import clipped, colored, display_width, inert_lines, joined_lines, one_line, terminal_width
 
 _GAP = "  "
 _MIN_WRAP_WIDTH = 24
@@ -34,7 +34,7 @@ def table(headings: Sequence[str], rows: Sequence[Sequence[str]], notes: Sequenc
     limit = terminal_width()
     if limit is None:
         lines = ("".join(map(_padded, row, widths)) for row in cells)
-        return _joined(lines)
+        return joined_lines(lines)
     if sum(widths) - len(_GAP) > limit:
         # Abbreviate RUN only in a table of units. `nyl get runs` keeps full ids, which `nyl recover --accept` needs.
         lists_units = "UNIT" in headings
@@ -46,17 +46,13 @@ def table(headings: Sequence[str], rows: Sequence[Sequence[str]], notes: Sequenc
         # Not even the last heading fits, so print one field per line.
         records = ("".join(_field_lines(headings, row, limit)) for row in cells[1:])
         return "\n".join(record + _note(note, 0) for record, note in zip_longest(records, notes, fillvalue=""))
-    texts = (_joined(_row_lines(headings, row, widths, limit)) for row in cells)
+    texts = (joined_lines(_row_lines(headings, row, widths, limit)) for row in cells)
     return "".join(text + _note(note, widths[0]) for text, note in zip_longest(texts, ["", *notes], fillvalue=""))
 
 
 def verdict_color(verdict: str) -> str | None:
     """Return the color of an action, result, state or finding."""
     return _COLORS.get(verdict, "yellow")
-
-
-def _joined(lines: Iterable[str]) -> str:
-    return "".join(f"{line.rstrip()}\n" for line in lines)
 
 
 def _note(note: str, indent: int) -> str:

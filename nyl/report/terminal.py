@@ -52,6 +52,11 @@ def inert_lines(text: str) -> list[str]:
     return [_LEADING_COLONS.sub(r"\1\\x3a", line) if "::" in line else line for line in lines(text)]
 
 
+def joined_lines(rows: Iterable[str]) -> str:
+    """Join lines into text. Each loses its trailing spaces and ends with a newline."""
+    return "".join(f"{row.rstrip()}\n" for row in rows)
+
+
 @contextmanager
 def formatting_for(stream: TextIO | None, environ: Mapping[str, str]) -> Iterator[None]:
     """Format tables and diagnostics for `stream`, respecting COLUMNS, NO_COLOR and TERM."""

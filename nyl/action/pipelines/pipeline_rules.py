@@ -16,6 +16,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
+from nyl.engine.model.references import reachable
 from nyl.engine.rules.stages import environment_pipelines, listed_stage, unlisted_stage
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
@@ -239,7 +240,4 @@ def _with_producers(pipelines: Iterable[str], reads: Reads) -> set[str]:
 
 def _reachable(start: Iterable[str], edges: Reads) -> set[str]:
     """Return `start` and every pipeline that a chain of `edges` leads to from there."""
-    found = set(start)
-    while added := {neighbor for name in found for neighbor in edges[name]} - found:
-        found |= added
-    return found
+    return {found for name in start for found in reachable(name, edges.__getitem__)}

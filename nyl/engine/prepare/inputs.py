@@ -415,15 +415,10 @@ def worktree_source_tree(workspace: Workspace) -> SourceTree:
 
     head = workspace.head
     filtered = FilteredFiles(workspace.repository, workspace.objects, workspace.listing(head)) if head else None
-    listing = _as_listing(entries)
+    listing = TreeListing.of(entries)
     # Uncommitted files may be decrypted, so the results of analyzing them must not be cached on disk.
     uncacheable = on_disk.keys() if on_disk and _may_be_decrypted(workspace, on_disk.values()) else ()
     return SourceTree(listing, read_blobs, workspace.cache, filtered=filtered, private_blobs=uncacheable)
-
-
-def _as_listing(entries: Mapping[str, TreeEntry]) -> TreeListing:
-    records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
-    return TreeListing(os.fsencode("".join(records)))
 
 
 def _may_be_decrypted(workspace: Workspace, uncommitted: Iterable[Path]) -> bool:

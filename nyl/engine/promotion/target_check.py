@@ -21,7 +21,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, NylErrors, Problems, Severity
+from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.pointers import field_path
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command, listed
 from nyl.core.structs import replace
@@ -95,12 +95,12 @@ def check_target(
     except NylError as error:
         if error.diagnostic.code in _NOT_VALIDATION_ERRORS:
             raise
-        raise _invalid_target_error(environment, source, error.diagnostics) from error
-    promotions = Promotions.of(prepared, records)
-    units = prepared.units.values()
-    causes = [found.diagnostic for unit in units for found in _value_errors(prepared, unit, promotions, record)]
-    if causes:
-        raise _invalid_target_error(environment, source, causes)
+        causes = list(error.diagnostics)
+    else:
+        promotions = Promotions.of(prepared, records)
+        units = prepared.units.values()
+        causes = [found.diagnostic for unit in units for found in _value_errors(prepared, unit, promotions, record)]
+    _raise_if_invalid(environment, source, causes)
     if not workspace.config.secrets.uses_sops:
         return []
     from nyl.engine.prepare.secrets_checks import prepared_sops_warnings
@@ -138,24 +138,21 @@ def _required_types(prepared: PreparedEnvironment, unit: CheckedUnit) -> Mapping
     return {**dict.fromkeys((*COMMON_REFERENCE_FIELDS, *mappings), "object"), **release_input_types}
 
 
-def _invalid_target_error(environment: Environment, source: Source, causes: Iterable[Diagnostic]) -> NylError:
-    """Build an error with one NYL-PROMOTION-INVALID for each cause, sorted by file and line."""
-    prefix = f"Environment {environment.name} does not validate at commit {source.commit[:12]}"
-    return NylErrors(
-        NylError(
-            Code.PROMOTION_INVALID,
-            f"{prefix}: {cause.message}",
-            cause.fix,
-            environment=environment.name,
-            unit=cause.unit,
-            location=cause.location,
+def _raise_if_invalid(environment: Environment, source: Source, causes: Iterable[Diagnostic]) -> None:
+    """Raise one NYL-PROMOTION-INVALID for each cause, if there are any."""
+    problems = Problems()
+    for cause in causes:
+        problems.add(
+            NylError(
+                Code.PROMOTION_INVALID,
+                f"Environment {environment.name} does not validate at commit {source.commit[:12]}: {cause.message}",
+                cause.fix,
+                environment=environment.name,
+                unit=cause.unit,
+                location=cause.location,
+            )
         )
-        for cause in sorted(causes, key=_file_and_line)
-    )
-
-
-def _file_and_line(cause: Diagnostic) -> tuple[str, int]:
-    return (cause.location.file, cause.location.line) if cause.location else ("", 0)
+    problems.raise_any()
 
 
 # Step 2: check a rollback

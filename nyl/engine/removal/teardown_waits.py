@@ -249,7 +249,7 @@ def _same_environment_fix(
         consumer_document = deletions.ledger.desired_of(name)
         if consumer_document is not None and not is_tombstone(consumer_document):
             return _deployed_consumer_fix(environment, unit, name, override)
-    forget = _forget_tombstone(environment, unit, consumers[0])
+    forget = dependents_fix(environment, unit, consumers)
     # A `request` such as `nyl teardown` is repeated as it is. A plain reconcile needs the options in `grant`.
     options = deletions.record.decisions[unit].grant if request is None else GrantedOptions()
     retry = advise_command(deletions.record.documents[unit], options, request or command("reconcile", environment))

@@ -39,7 +39,7 @@ def approval_block(outcome: Outcome, *, qualified: bool, workflow: str = "") -> 
     """
     if workflow:
         return approval_hint([outcome], workflow)
-    approvals = [value for value in map(_approve_argument, affected_units(outcome)) if value]
+    approvals = [value for value in map(_approve_argument, outcome.leaving_and_changed) if value]
     if not approvals:
         return None
     report = outcome.section
@@ -62,7 +62,7 @@ def approval_hint(outcomes: Sequence[Outcome], workflow: str, *, is_pull_request
 
     `workflow` is the URL of the workflow that approves them. If it is '', name the Action's inputs instead.
     """
-    waiting = [each for each in outcomes if any(map(needs_approval, affected_units(each)))]
+    waiting = [each for each in outcomes if any(map(needs_approval, each.leaving_and_changed))]
     if not waiting:
         return None
     needed = f"Some changes in {code_list(environments_of(waiting))} need approval"
@@ -78,11 +78,6 @@ def approval_hint(outcomes: Sequence[Outcome], workflow: str, *, is_pull_request
     if workflow and any(map(_has_manual_unit, waiting)):
         hint += " If the environment has required reviewers, their review approves its manual units."
     return Block.of_text(Rank.APPROVALS, hint, if_omitted=(0, Part.DIGESTS))
-
-
-def affected_units(outcome: Outcome) -> tuple[UnitReport, ...]:
-    """Return the leaving units, followed by the changed ones."""
-    return (*outcome.leaving, *outcome.changed)
 
 
 def needs_approval(unit: UnitReport) -> bool:

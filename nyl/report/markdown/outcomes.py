@@ -128,6 +128,11 @@ class Outcome(Struct, frozen=True, dict=True):
         """Other units that change or wait, most severe first."""
         return _sorted(unit for unit in self._staying if _category(unit) not in _UNCHANGED)
 
+    @property
+    def leaving_and_changed(self) -> tuple[UnitReport, ...]:
+        """The leaving units, followed by the changed ones."""
+        return (*self.leaving, *self.changed)
+
     @cached_property
     def unchanged(self) -> tuple[UnitReport, ...]:
         """Units that stay and have no work, including those that a drift check skipped."""

@@ -104,7 +104,7 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     grant = take(access, request, wait)
     now = access.clock.now()
     committer = Committer(request.identity, now)
-    if not _unrecorded_breaks(grant):
+    if not grant.position.lease.taken_over:  # The replaced lease had no break to record.
         withdraw_quietly(access, committer, grant.position, grant.runs)  # gives up the lease again
         return ()
     records = _records_after_break(grant, now)
@@ -216,11 +216,6 @@ def _mark_broken(holder: Lease, stored: Lease | None, new_break: Break) -> Lease
     return replace(successor(holder, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
 
 
-def _unrecorded_breaks(grant: Grant) -> tuple[Break, ...]:
-    """Return the breaks that the new lease took over from the lease that it replaced."""
-    return grant.position.lease.taken_over
-
-
 def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
     """Return the dead runs' records that must be rewritten when their broken lease is deleted, by run.
 
@@ -233,7 +228,7 @@ def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
         newest_record = records.get(newest_run, runs[newest_run].record)
     else:
         newest_record = _record_from_lease(grant, now)
-    breaks = (*newest_record.breaks, *_unrecorded_breaks(grant))
+    breaks = (*newest_record.breaks, *grant.position.lease.taken_over)
     return {**records, newest_record.run: replace(newest_record, breaks=breaks)}
 
 

@@ -25,8 +25,9 @@ from nyl.units.terraform.analysis.configuration import (
     read_backend_files,
 )
 from nyl.units.terraform.analysis.values import is_known
+from nyl.units.terraform.backend import LOCK_FILE
 from nyl.units.terraform.credentials import provisioners, unauthenticated_providers
-from nyl.units.terraform.discovery import LOCK_FILE, SAMPLES
+from nyl.units.terraform.discovery import SAMPLES
 from nyl.units.terraform.ownership import required_settings
 from nyl.units.terraform.root_module import RootModule
 

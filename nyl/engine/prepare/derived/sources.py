@@ -9,7 +9,6 @@ calls the driver's hooks. For a Terragrunt unit:
 * `provides` returns the location of the unit's own Terraform state, which the links of other units may match.
 """
 
-import os
 import posixpath
 from collections.abc import Callable, Iterable, Mapping, Set
 from functools import partial
@@ -232,6 +231,4 @@ def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, su
                 blobs |= objects.read_many([oid])
         return blobs
 
-    # A `TreeListing` takes one record per file, `MODE OID<tab>PATH<NUL>`, in Git's bytewise order.
-    records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
-    return tree.with_entries(TreeListing(os.fsencode("".join(records))), read_blobs)
+    return tree.with_entries(TreeListing.of(entries), read_blobs)
