@@ -32,13 +32,11 @@ from nyl.report.markdown.outcomes import Outcome
 from nyl.report.markdown.workflow_approvals import workflow_name
 
 
-def approval_block(outcome: Outcome, *, qualified: bool, workflow: str = "") -> Block | None:
+def approval_block(outcome: Outcome, *, qualified: bool) -> Block | None:
     """Return the `nyl reconcile` command that approves the displayed changes, if any need an approval.
 
-    With `qualified`, units are named as in `prod/db`. Given the URL of a `workflow`, return `approval_hint` instead.
+    With `qualified`, units are named as in `prod/db`.
     """
-    if workflow:
-        return approval_hint([outcome], workflow)
     approvals = [value for value in map(_approve_argument, outcome.leaving_and_changed) if value]
     if not approvals:
         return None
