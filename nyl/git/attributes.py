@@ -72,11 +72,9 @@ def committed_filters(
 ) -> dict[str, str]:
     """Return the filter that a commit assigns to each path. Unlike `content_filters`, this excludes no filter."""
     files = attribute_files(objects, listing)
-    return (
-        _assigned_filters(repository, files, paths)
-        if paths and _attributes_match(_ANY_FILTER, repository, files)
-        else {}
-    )
+    if not paths or not _attributes_match(_ANY_FILTER, repository, files):
+        return {}
+    return _assigned_filters(repository, files, paths)
 
 
 def attribute_files(objects: ObjectReader, listing: TreeListing) -> dict[str, bytes]:

@@ -39,7 +39,7 @@ RELEASES = frozenset({BUNDLES, KUBERNETES})
 COMPONENTS = "components.k8s.nyl/v1"
 BUILT_IN_GROUPS = frozenset({RESOURCES, UNITS, KUBERNETES, BUNDLES, COMPONENTS})
 """The `apiVersion` values that nyl itself defines."""
-POINTER = "https://git-lfs.github.com/spec"
+LFS_POINTER = "https://git-lfs.github.com/spec"
 """Not a real API version. In `FileRecord.foreign`, it marks a file that is only a Git LFS pointer."""
 _RESERVED_DOMAINS = ("gitops.nyl", "k8s.nyl")
 
@@ -110,7 +110,7 @@ class FileRecord(Struct, frozen=True, array_like=True):
     resources: tuple[ResourceRecord, ...] = ()
     units: tuple[UnitRecord, ...] = ()
     foreign: tuple[str, ...] = ()
-    """The file's unknown API versions, which an installed driver may provide. `(POINTER,)` for a Git LFS pointer."""
+    """The file's unknown API versions, which an installed driver may provide. `(LFS_POINTER,)` for a file in LFS."""
     groups: tuple[GroupRecord, ...] = ()
     releases: tuple[ReleaseRecord, ...] = ()
     has_mistyped: bool = False

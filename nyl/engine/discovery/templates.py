@@ -120,8 +120,8 @@ def _printable(text: str) -> str:
 
 
 def _spec(proposal: ProposedUnit) -> dict[str, Any]:
-    # `dependsOn` gets only `unit.after`, the producers that merely run first. Those whose state the unit reads are
-    # omitted, because every run finds them in the remote states and Terragrunt's dependencies.
+    # `dependsOn` gets only `proposal.after`, the producers that merely run first. Those whose state the unit reads
+    # are omitted, because every run finds them in the remote states and Terragrunt's dependencies.
     entries = list(map(_dependency, proposal.after))
     spec = {field: value for field, value in proposal.spec.items() if value is not None}
     return {**spec, **({"dependsOn": entries} if entries else {})}

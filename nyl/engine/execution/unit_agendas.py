@@ -67,12 +67,11 @@ class Executor(Protocol):
     """Executes one unit in its own checkout. Called from several threads."""
 
     def __call__(
-        self, unit: CheckedUnit, document: DesiredUnit, receipt: ReceiptFacts, approved_digest: Permission
+        self, unit: CheckedUnit, document: DesiredUnit, receipt: ReceiptFacts, permission: Permission, /
     ) -> Outcome:
         """Execute a unit. Never raises.
 
-        `receipt` has the results of its previous execution. Despite its name, `approved_digest` is not a digest, but
-        everything that the unit's plan is permitted to do.
+        `receipt` has the results of its previous execution. `permission` limits what its plan may do.
         """
 
 

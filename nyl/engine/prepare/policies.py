@@ -143,9 +143,8 @@ class PolicySet:
             if not policy.selects_environment(its_environment.labels):
                 continue
             if policy.unit_labels:
-                labels = _labels(candidate.project, its_environment, names, kind) or fallback_labels(
-                    candidate.content.commit
-                )
+                labels = _labels(candidate.project, its_environment, names, kind)
+                labels = labels or fallback_labels(candidate.content.commit)
                 if not _may_select_unit(policy, labels):
                     continue
             is_duplicate = any(candidate.identity == other.identity for other in selected)

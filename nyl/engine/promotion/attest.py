@@ -94,20 +94,15 @@ def attest(
     scope = ENVIRONMENT_SCOPE if request.unit is None else named_units(environment, [request.unit])[0]
     attester = find_requester(workspace, identity, request.attester, environment, lookup)
     recorder = _Recorder(workspace, store, request, scope, attester)
-
-    def record_under_lease(*, wait: bool) -> Report:
-        attempt = operation if wait else replace(operation, wait_lease=None)
-        return operate_on(workspace, store, attempt, recorder.change_under_lease)
-
     if not request.rejects_commit:
-        return record_under_lease(wait=True)
+        return operate_on(workspace, store, operation, recorder.change_under_lease)
     # Do not wait for the lease, because an announcement needs none.
     try:
-        return record_under_lease(wait=False)
+        return operate_on(workspace, store, replace(operation, wait_lease=None), recorder.change_under_lease)
     except LeaseUnavailable as error:
         # A state that is being moved would lose the announcement, so this case needs the lease after all.
         if error.holder.operation == "state-move":
-            return record_under_lease(wait=True)
+            return operate_on(workspace, store, operation, recorder.change_under_lease)
 
     # Another run has the lease, so announce the failure.
     snapshot = store.read()
@@ -120,7 +115,7 @@ def attest(
     # An announcement does not stop the units that require the attestation. With --wait-lease, also try to store it.
     if operation.wait_lease:
         with suppress(LeaseUnavailable):
-            record_under_lease(wait=True)
+            operate_on(workspace, store, operation, recorder.change_under_lease)
             return report_of(operation, snapshot, announcement, pushed)
     return report_of(operation, snapshot, replace(announcement, diagnostics=(_lease_warning(environment),)), pushed)
 

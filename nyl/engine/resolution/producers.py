@@ -191,7 +191,7 @@ def recorded_producer_receipt(
         return _without_receipt(address)
     if desired.lifecycle is not LifecycleState.HELD:
         # A consumer must not start to use resources that are about to be destroyed.
-        if _is_teardown_requested_or_started(desired):
+        if is_permitted(desired):  # Its teardown was requested or has started.
             return Unavailable(f"{address} is being deleted")
         # A failed or uncertain execution may have changed the resources that the receipt describes. The condition of a
         # teardown is ignored, because earlier nyl releases recorded one even if the teardown had not started.
@@ -522,7 +522,7 @@ class ForeignProducers(Struct, dict=True):
     def _with_fix_if_leaving(self, producer: Unavailable, address: UnitAddress, document: DesiredUnit) -> Unavailable:
         """Add a fix if the producer was removed or is to be torn down, because waiting for it does not help then."""
         has_left = self._has_left(document)
-        if has_left or _is_teardown_requested_or_started(document):
+        if has_left or is_permitted(document):
             fix = _fix_for_leaving_producer(address, document, has_left=has_left)
             return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
         return producer
@@ -602,10 +602,6 @@ class ForeignProducers(Struct, dict=True):
         return self._recorded_states[environment]
 
 
-def _is_teardown_requested_or_started(document: DesiredUnit) -> bool:
-    return is_permitted(document)  # Such a teardown is "permitted" because it no longer needs --allow-teardown.
-
-
 def _has_kind(unit: RenderedUnit, document: DesiredUnit) -> bool:
     return (unit.api_version, unit.kind) == (document.unit.api_version, document.unit.kind)
 
@@ -630,7 +626,7 @@ def _removed(address: UnitAddress, environment: str) -> Unavailable:
 def _fix_for_leaving_producer(address: UnitAddress, document: DesiredUnit, *, has_left: bool) -> str:
     """Return the fix for a producer that is torn down, or that was removed before its last execution succeeded."""
     unit = document.unit
-    is_teardown_only_requested = _is_teardown_requested_or_started(document) and not is_in_progress(document)
+    is_teardown_only_requested = is_permitted(document) and not is_in_progress(document)
     if is_teardown_only_requested:
         return Sentence("withdraw the request for its teardown with ", abandon_command(unit))
     if has_left:

@@ -205,8 +205,7 @@ def _pause_warnings(finished: FinishedRun, pause_after_run: Pause | None) -> lis
         fix = resume_step(environment) if has_succeeded else f"after the rollback, {source_step(environment.source)}"
         return [pause_warning(environment.name, pause_after_run, fix)]
     ended_pause = finished.pausing.before.pause
-    has_changed_units = finished.pausing.has_work
-    if ended_pause is None or not has_changed_units:
+    if ended_pause is None or not finished.pausing.has_work:
         return []
     # The run has undone a rollback, so advise how to roll back again. Passing `deployed` offers `nyl rollback` instead
     # of a reconcile. That command has no --local and may refuse to run after a failure, so these cases omit it.

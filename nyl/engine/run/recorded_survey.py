@@ -111,9 +111,8 @@ class _RecordedUnits(Struct):
         try:
             if not SourceRemote(self.invocation.workspace).has_commit(recorded_commit):
                 return False
-            return dict(self._manifest_sources(unit, recorded_commit)) == dict(
-                self._manifest_sources(unit, source_commit)
-            )
+            recorded = dict(self._manifest_sources(unit, recorded_commit))
+            return recorded == dict(self._manifest_sources(unit, source_commit))
         except NylError:
             return False
 

@@ -64,14 +64,11 @@ class ChartRepositories:
                 "HELM_REPOSITORY_CONFIG": str(folder / "repositories.yaml"),
                 "HELM_REPOSITORY_CACHE": str(folder / "cache"),
             }
-            is_registry = reference.origin is ChartOrigin.OCI
-            if not is_registry:
-                login = self._stored_logins.get(reference.base, {}) | login  # the secrets take precedence
-            if is_registry:
+            if reference.origin is ChartOrigin.OCI:
                 commands = [self._registry_pull(reference)]
                 if login:
                     variables["HELM_REGISTRY_CONFIG"] = _write_registry_login(folder, reference, login)
-            elif login:
+            elif login := self._stored_logins.get(reference.base, {}) | login:  # the secrets take precedence
                 _write_repository_list(folder, reference, login)
                 commands = [["repo", "update"], ["pull", f"{_ALIAS}/{reference.name}", "--version", reference.tag]]
             else:

@@ -20,8 +20,7 @@ from nyl.core.diagnostics import Location, Problems
 from nyl.project.config import ProjectConfig
 from nyl.project.files.paths import excluded_directories
 from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
-from nyl.project.resources import BUILT_IN_GROUPS, FORMAT, FileRecord
-from nyl.project.resources import POINTER as LFS_POINTER
+from nyl.project.resources import BUILT_IN_GROUPS, FORMAT, LFS_POINTER, FileRecord
 from nyl.project.units import UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable, UnreadableCause
 

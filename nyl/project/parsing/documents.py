@@ -45,7 +45,7 @@ from nyl.project.resources import (
     BUNDLES,
     COMPONENTS,
     KUBERNETES,
-    POINTER,
+    LFS_POINTER,
     RESOURCES,
     SAVED_RUN,
     FileRecord,
@@ -87,8 +87,8 @@ class ParsedFile(Struct, frozen=True):
 
 def parse_file(data: bytes, file: str, groups: frozenset[str]) -> ParsedFile:
     """Parse a file's resources in the given API groups. A file that mentions none need not be valid YAML."""
-    if is_pointer(data):  # The content is in Git LFS. The marker `POINTER` records that it could not be read.
-        return ParsedFile(FileRecord(foreign=(POINTER,)), {}, ())
+    if is_pointer(data):  # The content is in Git LFS. The marker `LFS_POINTER` records that it could not be read.
+        return ParsedFile(FileRecord(foreign=(LFS_POINTER,)), {}, ())
     if not _mentions_api_group(data, groups):
         # `has_mistyped` finds a document that was meant for nyl, such as one with `apiVersion: gitop.nyl/v1`.
         return ParsedFile(FileRecord(foreign=_foreign_versions(data), has_mistyped=has_mistyped(data, groups)), {}, ())

@@ -20,9 +20,7 @@ from functools import partial
 
 from nyl.core.diagnostics import Severity
 from nyl.core.text import counted
-from nyl.engine.model.results import (
-    Report,
-)
+from nyl.engine.model.results import Report
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.details import COLLAPSED_OVERHEAD, SHORTENED, manifest_plans_text
 from nyl.report.markdown.escape import code, fence

@@ -190,7 +190,7 @@ class _Acquisition:
         self._refusals = 0
         """The number of consecutive pushes that failed although the lease had not moved."""
         self._retry_pauses = attempts(access.clock.sleep, limit=None)
-        next(self._retry_pauses)  # Skip attempt 1, so that each `next` in `_sleep_before_retry` sleeps.
+        next(self._retry_pauses)  # Skip attempt 1, so that each later `next` sleeps.
 
     def acquire(self) -> Grant:
         """Push, fetch and wait in turn, until the lease is granted or a step raises an error."""
@@ -250,10 +250,7 @@ class _Acquisition:
         if self._refusals >= limit or not result.answered:  # The remote keeps refusing, or did not respond.
             raise push_refused(self._access.refs, result, self._access.remote.description)
         self._refusals += 1
-        self._sleep_before_retry()
-
-    def _sleep_before_retry(self) -> None:
-        next(self._retry_pauses)
+        next(self._retry_pauses)  # Sleep before the next push.
 
     def _delete_run_refs(self, tips: RefTips, position: Position) -> None:
         """Delete this run's run and signals refs, if the remote accepted them but rejected the lease."""
