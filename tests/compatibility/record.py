@@ -1,7 +1,7 @@
 """Record the compatibility fixture of a release, with a virtual environment that contains that release.
 
     scripts/tools --system
-    .venv/bin/python -m tests.compatibility.record 0.11.0 RELEASE_VENV
+    .venv/bin/python -m tests.compatibility.record 0.12.0 RELEASE_VENV
 
 For a new release, first add its commit to scripts/versions.py, and a scenario for each new kind of stored data. Also
 run record_projects.py and record_signatures.py.
@@ -137,6 +137,15 @@ def main(release: str, venv: Path) -> None:
             record_interface(world, release)
         save(world, release)
         record_workflows(world, release)
+        if release in since("0.12.0"):
+            record_new_settings(world, fixture)
+
+
+def record_new_settings(world: World, fixture: Path) -> None:
+    """Keep the `nyl.toml` of a new project, which sets `confirm`."""
+    project = world.tmp / "new"
+    world.nyl("init", "--empty", project)
+    shutil.copy(project / "nyl.toml", fixture / "new-project.toml")
 
 
 def record_workflows(world: World, release: str) -> None:

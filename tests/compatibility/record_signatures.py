@@ -1,6 +1,6 @@
 """Record the signatures that a release offered, from its source in Git.
 
-    .venv/bin/python -m tests.compatibility.record_signatures 0.11.0
+    .venv/bin/python -m tests.compatibility.record_signatures 0.12.0
 
 Each line is a module with its functions, classes and methods, such as `nyl.a f(x,y?,*,z) C(x) C.m(self)`.
 A `?` marks a parameter with a default.
