@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
 _POLICY_RESULTS = {"pass": "passed", "fail": "failed", "waived": "failed and was waived", "skipped": "was skipped"}
 _ENFORCEMENTS = {"deny": "denied the plan", "approval": "failed and needs a waiver", "warn": "failed (warning only)"}
-_MERGED_CODES = (Code.VARIABLE_WITHHELD, Code.SOURCE_INPUT, Code.SOURCE_MISSING)
-"""The warnings about a variable or file that units do not receive. They usually apply to every unit."""
+_MERGED_CODES = (Code.VARIABLE_WITHHELD, Code.SOURCE_INPUT, Code.SOURCE_MISSING, Code.INPUT_UNTRACKED)
+"""The warnings about a variable or file that units do not receive or track. They usually apply to many units."""
 
 
 def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Iterator[Diagnostic]:

@@ -11,6 +11,7 @@ from nyl.report.printed_warnings import PrintedWarnings
 OF_UNIT = Diagnostic(Code.UNIT_FORWARD_ONLY, "it stays", "no action is needed", Severity.WARNING, "dev", "migrate")
 OF_ENVIRONMENT = Diagnostic(Code.ENVIRONMENT_PAUSED, "this plan pauses dev", "", Severity.WARNING, "dev")
 WITHHELD = replace(OF_UNIT, code=Code.VARIABLE_WITHHELD)
+UNTRACKED = replace(OF_UNIT, code=Code.INPUT_UNTRACKED)
 ERROR = replace(OF_UNIT, severity=Severity.ERROR)
 
 
@@ -24,6 +25,7 @@ ERROR = replace(OF_UNIT, severity=Severity.ERROR)
         (OF_ENVIRONMENT, replace(OF_ENVIRONMENT, environment="prod"), True),
         (WITHHELD, replace(WITHHELD, unit="web"), False),
         (WITHHELD, replace(WITHHELD, message="another variable"), True),
+        (UNTRACKED, replace(UNTRACKED, unit="web"), False),
         (ERROR, ERROR, True),
     ],
 )

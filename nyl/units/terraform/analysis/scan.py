@@ -39,6 +39,7 @@ _PATH_ARGUMENT = re.compile(
     r"(^|_)(dir|directory|folder|root|path|file|filename|dockerfile|source|chart|context|script)s?$"
 )
 _REPOSITORY_PREFIXES = ("git::", "hg::", "git@", "github.com/", "bitbucket.org/")
+_CREDENTIALS = re.compile(r"(?<=://)[^/?]*@")  # such as `ci:TOKEN@` in https://ci:TOKEN@example.com/parts.git
 _REGISTRY = re.compile(r"([\w.:-]+/)?[\w-]+/[\w-]+/\w+(//.*)?")  # such as terraform-aws-modules/vpc/aws
 _FIXED_REF = re.compile(r"[0-9a-f]{7,64}|v?\d+|(.*\D)?\d+\.\d+(\.\d+)*([-+].*)?")
 """Commit ids and version tags. Telling other tags from branches would require contacting the remote."""
@@ -248,14 +249,18 @@ def _moving_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
 def can_move(source: object, version: object) -> bool:
     """Return whether a remote module is unpinned, so that the same `source` can lead to different code later.
 
-    Examples are a repository with `?ref=main`, and a registry module with `version = "~> 5.0"`.
+    Examples are a repository with `?ref=main`, and a registry module with `version = "~> 5.0"`. The rest of a
+    repository's address may be unknown, as when it contains a token.
     """
-    if not is_known(source) or is_local_source(source):
+    if not isinstance(source, str) or is_local_source(source):
         return False
     if source.startswith(_REPOSITORY_PREFIXES):
         # Keep the `+` of a tag such as `v1.0+build`, which `parse_qs` would turn into a space.
         query = parse_qs(source.partition("?")[2].replace("+", "%2B"))
         ref = (query.get("ref") or query.get("rev") or [""])[0]
+        may_hide_pin = ANY in (ref or _CREDENTIALS.sub("", source))
+        if may_hide_pin:
+            return False
         is_pinned = ref.startswith(("tags/", "refs/tags/")) or _FIXED_REF.fullmatch(ref)
         return not is_pinned
     if _REGISTRY.fullmatch(source) and is_known(version):

@@ -171,6 +171,7 @@ def test_an_unknown_path_warns_until_files_lists_data() -> None:
         ('module "m" {', "cannot be parsed"),
         ("locals {\na = local.b\nb = file(local.a)\n}", "cannot be determined"),
         ('module "m" { source = "git::https://example.com/m.git?ref=main" }', "unpinned"),
+        ('module "m" { source = "git::https://ci:${var.token}@example.com/m.git?ref=main" }', "unpinned"),
         ('module "m" {\nsource = "a/b/aws"\nversion = "~> 5.0"\n}', "unpinned"),
     ],
 )

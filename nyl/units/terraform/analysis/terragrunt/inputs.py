@@ -25,6 +25,7 @@ from nyl.units.terraform.analysis.input_discovery import discover_inputs
 from nyl.units.terraform.analysis.scan import can_move, path_warnings, untracked_warning
 from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
 from nyl.units.terraform.analysis.terragrunt.exclusions import find_exclusion
+from nyl.units.terraform.analysis.terragrunt.module_version import passed_version_variables
 from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, passed_state_variables
 from nyl.units.terraform.analysis.values import ANY, CLONE
 
@@ -161,9 +162,19 @@ def _warnings(config: TerragruntConfig, spec: Mapping[str, Any]) -> Iterator[Dia
     for name in passed_state_variables(config, spec):
         problem = f"{name} selects the state, but the unit does not run again when it changes."
         yield untracked_warning(Location(config.path), problem, SET_VALUE)
+    for name in passed_version_variables(config, spec):
+        problem = f"{name} selects the module's version, but the unit does not run again when it changes."
+        fix = "set it in `spec.env.values`, or read the version from a committed file"
+        yield untracked_warning(_source_location(config), problem, fix)
     if _has_unpinned_source(config):
         problem = "The unit does not run again when its unpinned `source` changes."
-        yield untracked_warning(Location(config.path), problem, "set `?ref=` to a commit id or version tag")
+        yield untracked_warning(_source_location(config), problem, "set `?ref=` to a commit id or version tag")
+
+
+def _source_location(config: TerragruntConfig) -> Location:
+    """Return the file that sets `terraform.source`, so that the units which include it get equal warnings."""
+    files = (location.file for location, get in reversed(config.blocks("terraform")) if get("source") is not None)
+    return Location(next(files, config.path))
 
 
 def _unknown_file_warnings(config: TerragruntConfig) -> Iterator[Diagnostic]:

@@ -31,10 +31,15 @@ def unset_state_variables(config: TerragruntConfig, spec: Mapping[str, Any]) -> 
 
 def passed_state_variables(config: TerragruntConfig, spec: Mapping[str, Any]) -> list[str]:
     """Return the variables that select the state, and that the unit receives from the runner like credentials."""
+    return state_variables(config, passed_variables(config, spec))
+
+
+def passed_variables(config: TerragruntConfig, spec: Mapping[str, Any]) -> set[str]:
+    """Return the `get_env` variables whose values the unit receives from the runner."""
     env = spec.get("env", {})
     patterns = (*env.get("passthrough", ()), *env.get("optional", ()))
     passed = {name for name in config.variables if any(fnmatchcase(name, pattern) for pattern in patterns)}
-    return state_variables(config, passed.difference(env.get("values", ())))
+    return passed.difference(env.get("values", ()))
 
 
 def generated_backends(contents: Value) -> Iterator[tuple[str, dict[str, str]]]:
