@@ -527,6 +527,18 @@ def test_a_module_whose_kind_differs_by_environment_gets_a_file_for_each(world: 
     }
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("is_added_later", [False, True])
+def test_a_custom_environments_own_root_is_deployed_in_that_environment(world: World, is_added_later: bool) -> None:
+    for directory in ("infra/load/jobs", "infra/production", "infra/production/jobs"):
+        world.write(f"{directory}/main.tf", root(directory))
+    if is_added_later:
+        world.nyl("discover", "--write")
+    world.write("infra/load/main.tf", root("infra/load"))
+    deployments = (each for unit in discover(world).values() for each in unit["environments"])
+    assert [each["name"] for each in deployments if each["path"] == "infra/load"] == ["load"]
+
+
 def test_a_new_environment_does_not_select_the_existing_units(world: World) -> None:
     world.environment("dev").unit("db").write("envs/prod/app/main.tf", root("app")).nyl("discover", "--write")
     prod = yaml.safe_load((world.project / "environments/prod.yaml").read_text())

@@ -108,6 +108,8 @@ def test_a_module_that_atlantis_discovers_needs_no_project() -> None:
     [
         (["envs/prod-eu/app"], ("prod-eu", "envs/*/app")),
         (["envs/blue/app", "envs/green/app"], ("blue", "envs/*/app")),
+        (["infra/load", "infra/load/jobs", "infra/production", "infra/production/jobs"], ("load", "infra/*")),
+        (["infra/iam", "infra/iam/users", "infra/production/jobs"], None),
         (["app-test", "app-prod"], ("test", "app-*")),
         (["dev-desktops", "prod-servers"], ("dev", "*-desktops")),
         (["test-desktops", "prod-servers"], None),
