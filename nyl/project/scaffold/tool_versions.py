@@ -32,6 +32,7 @@ TESTED_VERSIONS = {"OpenTofu": "1.11.5", "Terraform": "1.15.5", "Terragrunt": "1
 """The releases that nyl is tested with, and falls back to. The user's own release may be too old for the modules."""
 EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+[\w.+-]*")
 _ALL_RELEASES = VersionRange()
+_SINCE_1_0 = VersionRange.parse(">= 1.0")
 _Spec = Mapping[str, object]
 
 
@@ -42,6 +43,21 @@ class ToolVersions(Struct, frozen=True):
     """In the order of the steps. The last is the default version, because its step puts it first on PATH."""
     rejecting_units: Sequence[str]
     """The units that would run the default version, although their modules do not accept it."""
+
+
+class _Requirement(Struct, frozen=True):
+    """The releases that one unit can run."""
+
+    unit: str
+    is_enabled: bool
+    exact_version: str
+    """Empty if the unit runs the default version."""
+    accepted: VersionRange
+
+    @property
+    def is_disabled_legacy(self) -> bool:
+        """Whether the unit is disabled, and accepts only releases before 1.0, as an abandoned module may."""
+        return not self.is_enabled and not self.accepted & _SINCE_1_0
 
 
 def choose_versions(
@@ -63,27 +79,31 @@ def choose_versions(
     first_choice = default_candidates[0] if default_candidates else ""
 
     # A unit either requires an exact version, or runs the default one, which must be in the range that it accepts.
-    exact_versions = set()
-    ranges_by_unit = []
+    requirements = []
     for name, spec in specs:
         # Which constraints OpenTofu obeys depends on its version, so assume that the first choice is installed.
         read_module = module_reader(kind, spec, folder, read, first_choice)
         version = required_version(kind, spec, folder, read_module, files_in)
+        is_enabled = bool(spec.get("enabled", True))
         if EXACT_VERSION.fullmatch(version):
-            exact_versions.add(version)
-        elif has_enabled_unit and not spec.get("enabled", True):
+            requirements.append(_Requirement(name, is_enabled, version, _releases(version)))
+        elif has_enabled_unit and not is_enabled:
             # Ignore a disabled unit's constraint, so that it cannot downgrade the enabled units.
-            ranges_by_unit.append((name, _ALL_RELEASES))
+            requirements.append(_Requirement(name, is_enabled, "", _ALL_RELEASES))
         else:
-            ranges_by_unit.append((name, accepted_versions(kind, spec, folder, read_module, files_in)))
-    oldest_first = sorted(exact_versions, key=_release_order)
-    if oldest_first and not ranges_by_unit:
-        return ToolVersions(oldest_first, ())
+            accepted = accepted_versions(kind, spec, folder, read_module, files_in)
+            requirements.append(_Requirement(name, is_enabled, "", accepted))
+    exact_versions = _exact_versions(requirements)
+    if exact_versions and all(each.exact_version for each in requirements):
+        return ToolVersions(exact_versions, ())
 
+    # The other units may be disabled only until their review, so a legacy module must not downgrade them either.
+    relevant = [each for each in requirements if not each.is_disabled_legacy] or requirements
+    ranges_by_unit = [(each.unit, each.accepted) for each in relevant if not each.exact_version]
     default_range = _common_range([accepted for _, accepted in ranges_by_unit], first_choice)
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
-    default = _default_version(kind, [*default_candidates, *oldest_first[-1:]], default_range)
-    other_exact_versions = [version for version in oldest_first if version != default]
+    default = _default_version(kind, [*default_candidates, *_exact_versions(relevant)[-1:]], default_range)
+    other_exact_versions = [version for version in exact_versions if version != default]
 
     # If the ranges conflict, some units reject the default. `&` intersects ranges, and an empty range is false.
     # A module that accepts no release at all is not listed.
@@ -122,9 +142,8 @@ def module_reader(kind: str, spec: _Spec, folder: str, read: ReadFile, selected:
 def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile, preferred: Iterable[str] = ()) -> str:
     """Return the exact release for these Terragrunt units. The step downloads one file, so it cannot take a range."""
     tested = TESTED_VERSIONS["Terragrunt"]
-    supported = VersionRange.parse(">= 1.0")
     candidates = [*preferred, *_selected_for_all("Terragrunt", specs, folder, read)]
-    selected = next((version for version in candidates if _releases(version) & supported), tested)
+    selected = next((version for version in candidates if _releases(version) & _SINCE_1_0), tested)
     if EXACT_VERSION.fullmatch(selected):
         return selected
     if tested in _releases(selected):
@@ -150,6 +169,11 @@ def _selected_for_module(tool: str, module: PurePosixPath, folder: str, read: Re
     """Search the module's directory and its parents, then the project's, and last the repository root, which is ''."""
     directories = [str(directory) for directory in (module, *module.parents) if directory.name]
     return list(selected_versions(tool, dict.fromkeys([*directories, folder, ""]), read))
+
+
+def _exact_versions(requirements: Iterable[_Requirement]) -> list[str]:
+    """Return the exact versions that the units require, oldest first."""
+    return sorted({each.exact_version for each in requirements if each.exact_version}, key=_release_order)
 
 
 def _default_version(kind: str, candidates: Iterable[str], accepted: VersionRange) -> str:
