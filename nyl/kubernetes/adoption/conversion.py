@@ -136,7 +136,7 @@ def convert(
     choices = choose_targets(applications, session.declarations, target, _publication_url(trial))
     for cluster, choice in choices.items():
         members = [item for item in outcomes if item.application and cluster_of(item.application) == cluster]
-        _start_drafts(session, choice, members)
+        _start_drafts(trial, choice, members)
     _assign_group_directories(session, outcomes)
     for outcome in outcomes:
         if outcome.draft is not None:
@@ -171,18 +171,18 @@ def _publication_url(trial: TrialRendering) -> str | None:
     return trial.assumed_url or "."
 
 
-def _start_drafts(session: RenderSession, choice: TargetChoice, outcomes: Sequence[ConversionOutcome]) -> None:
+def _start_drafts(trial: TrialRendering, choice: TargetChoice, outcomes: Sequence[ConversionOutcome]) -> None:
     """Create an empty draft for each new Application of one cluster.
 
     If several documents declare the same Application, only the first gets a draft. If their specs differ, none does.
     """
-    already_generated = set(_generated_applications(session, choice))
+    already_generated = set(_generated_applications(trial.session, choice))
     by_name: dict[tuple[str, str], list[ConversionOutcome]] = {}
     for outcome in outcomes:
         assert outcome.application is not None
         key = (outcome.application.metadata.namespace or choice.argocd_namespace, outcome.document.name)
         outcome.target = choice
-        if key not in already_generated and not _reads_publication(session, outcome.application):
+        if key not in already_generated and not _reads_publication(trial, outcome.application):
             by_name.setdefault(key, []).append(outcome)
     for first, *duplicates in by_name.values():
         application = first.application
@@ -236,12 +236,13 @@ def _generated_applications(session: RenderSession, choice: TargetChoice) -> Ite
         yield group.application_namespace or choice.argocd_namespace, names.of(group, release)
 
 
-def _reads_publication(session: RenderSession, application: Application) -> bool:
-    """Check whether the Application syncs a branch and path that a target publishes, and so comes from nyl."""
+def _reads_publication(trial: TrialRendering, application: Application) -> bool:
+    """Check whether the Application syncs a location that a target publishes, and so comes from nyl."""
     return any(
         source.target_revision == target.publication.revision
         and f"{source.path}/".startswith(posixpath.join(target.publication.prefix, ""))
-        for target in session.declarations.targets.values()
+        and trial.may_be_repository(source.url, target.publication.repository)
+        for target in trial.session.declarations.targets.values()
         for source in application.sources
     )
 

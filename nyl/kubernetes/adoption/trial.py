@@ -15,7 +15,7 @@ from msgspec import Struct
 from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.git.config import comparable_url
+from nyl.git.config import comparable_url, is_other_repository
 from nyl.git.refs import is_local
 from nyl.git.repository import project_url, remote_name
 from nyl.git.trees import TreeEntry
@@ -32,6 +32,7 @@ from nyl.kubernetes.rendering.jobs import BundleSource, BundleTemplates, FreshRe
 from nyl.kubernetes.rendering.release import render_releases
 from nyl.kubernetes.rendering.remote_releases import expansion_project
 from nyl.project.files.trees import WholeTree
+from nyl.project.resources import RepositoryLocation
 
 _YAML = (".yaml", ".yml", ".json")
 
@@ -109,6 +110,17 @@ class TrialRendering(Struct, frozen=True, dict=True):
     def is_own(self, url: str) -> bool:
         """Check whether a URL refers to the project's repository."""
         return _comparable(url) == _comparable(self.assumed_url or self.remote_url or "")
+
+    def may_be_repository(self, url: str, repository: RepositoryLocation | None) -> bool:
+        """Return False if an Application's URL certainly refers to another repository. None is the project's."""
+        if repository is not None:
+            known_urls = [repository.url, repository.pushed_to]
+        elif self.remote_url:
+            known_urls = [self.remote_url, self.assumed_url or self.remote_url]
+        else:
+            return True
+        # Argo CD ignores the case of a URL.
+        return not all(is_other_repository(url.lower(), known.lower()) for known in known_urls)
 
     def render(self, release: ReleaseDocument, files: Mapping[str, bytes], cluster: Cluster | None) -> FreshRelease:
         """Render a Release as if `files` were in the working tree, allowing any namespace. Raises NylError."""

@@ -11,9 +11,11 @@ from nyl.kubernetes.adoption.documents import metadata_reviews
 from nyl.kubernetes.adoption.kustomizations import plugin_command
 from nyl.kubernetes.adoption.secrets import without_secrets
 from tests.support.kubernetes.adoption import IN_CLUSTER, adopt, application, config_map, rendered
+from tests.support.kubernetes.chart_projects import declare_target
 from tests.support.worlds.world import World
 
 APP = {"path": "app"}
+OWN_URL = "https://example.com/acme/infra"
 
 
 @pytest.fixture
@@ -58,6 +60,30 @@ def test_files_are_converted_once_and_only_with_write(shop: World) -> None:
     assert not shop.git("status", "--porcelain")
     generated = [item for item, _ in rendered(shop).values()]
     assert {result["status"] for result in adopt(shop, generated).values()} == {"covered"}
+
+
+@pytest.mark.parametrize(
+    ("published_to", "reads", "status"),
+    [
+        ("https://example.com/acme/deploy", OWN_URL, "converted"),
+        ("https://example.com/acme/deploy", "git@example.com:Acme/deploy.git", "covered"),
+        ("../deploy", "https://example.com/acme/deploy", "covered"),
+        (None, OWN_URL, "covered"),
+        (None, "https://example.com/acme/other", "skipped"),
+    ],
+)
+def test_a_target_covers_only_the_applications_of_its_repository(
+    world: World, published_to: str | None, reads: str, status: str
+) -> None:
+    publication: dict[str, Any] = {"revision": "main", "pathPrefix": "app"}
+    if published_to:
+        publication["repository"] = {"repoURL": published_to}
+    declare_target(world, "prod", publication=publication)
+    world.write("app/a.yaml", config_map("a")).commit()
+    world.git("remote", "set-url", "origin", OWN_URL)
+    source = {**APP, "targetRevision": "main", "repoURL": reads}
+    web = application(world, "web", source, destination={"server": "https://prod.example.com", "namespace": "web"})
+    assert adopt(world, [web], "--offline")["web"]["status"] == status
 
 
 def test_each_cluster_gets_only_its_applications(shop: World) -> None:
