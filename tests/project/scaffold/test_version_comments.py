@@ -1,17 +1,20 @@
-"""The comment after nyl's pin, which lets Renovate and Dependabot follow its releases."""
+"""nyl's pin: the comment that lets Renovate and Dependabot follow its releases, and the tag that a lock file needs."""
 
 import json
 
 import pytest
 
+from nyl.action.setup.workflows import update_github, update_text
 from nyl.project.scaffold.github_workflows import place_workflows, with_version_comment
 from nyl.project.scaffold.workflow_check import github_files
-from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW, Usage, pins, with_pins
+from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW, WORKFLOWS, Usage, pins, with_pins
 from nyl.project.scaffold.workflow_updates import apply_update, plan_update
 from tests.engine.projects import workspace
 from tests.support.worlds.world import World
 
 PLAN_ONLY = Usage(deploys=False)
+LOCK_NOTICE = b"# This workflow is managed by gh actions-lock.\n"
+NEW_SETTING = '[github]\nrunner = "large"\n'
 
 
 @pytest.fixture
@@ -106,3 +109,69 @@ def test_a_comment_that_was_added_to_a_bare_pin_is_kept_and_reaches_new_workflow
 
     assert initialize(world, Usage()).written
     assert nyl_pins(world) == {"a1 # v1.0.0"}
+
+
+def lock(world, notice=b""):
+    """Imitate `gh actions-lock`, which replaces each commit with its tag. Some releases also add a comment."""
+    for path, content in github_files(world.root).items():
+        if path in WORKFLOWS:
+            tags = {action: pin.rpartition(b" ")[2] for action, pin in pins(content).items()}
+            world.write(path, notice + with_pins(content, tags))
+    world.write(".github/workflows/actions.lock", "")
+
+
+def update_report(world, **options):
+    return update_github(workspace(world), None, **{"check_only": False, "force": False, **options})
+
+
+@pytest.mark.parametrize("notice", [b"", LOCK_NOTICE], ids=["plain", "with a comment"])
+def test_a_locked_repository_is_up_to_date_and_a_new_setting_keeps_its_tags(world, install, notice):
+    install("a1", "v1.0.0")
+    initialize(world.environment())
+    update_report(world)
+    lock(world, notice)
+    locked_pins = pins((world.root / PLAN_WORKFLOW).read_bytes())
+    unchanged = update_report(world, check_only=True)
+    assert (unchanged.diagnostics, unchanged.details["notes"]) == ((), [])
+
+    changed = update_report(world.write("nyl.toml", NEW_SETTING))
+    assert "Run `gh actions-lock`" in update_text(changed)
+    assert pins((world.root / PLAN_WORKFLOW).read_bytes()) == locked_pins
+    assert not update_report(world, check_only=True).diagnostics
+
+
+def test_an_edit_of_a_locked_workflow_needs_review(world, install):
+    install("a1", "v1.0.0")
+    initialize(world)
+    lock(world, LOCK_NOTICE + b"# Owned by the platform team.\n")
+    assert [change.needs_review for change in update(world).changes] == [True]
+
+
+@pytest.mark.parametrize("installation", [("a1", "v1.0.0"), ("c3", "v3.0.0")], ids=["older", "newer"])
+@pytest.mark.parametrize("settings", ["", NEW_SETTING], ids=["as locked", "after an update"])
+def test_another_release_replaces_a_locked_tag_only_after_a_review(world, install, installation, settings):
+    install("b2", "v2.0.0")
+    initialize(world)
+    lock(world)
+    update(world.write("nyl.toml", settings))
+    install(*installation)
+    assert [change.needs_review for change in update(world).changes] == [True]
+
+
+def test_new_workflows_get_the_locked_tag(world, install):
+    install("a1", "v1.0.0")
+    initialize(world)
+    lock(world)
+    assert initialize(world, Usage()).written
+    assert nyl_pins(world) == {"v1.0.0"}
+
+
+def test_a_chosen_tag_is_kept_until_an_upgrade_pins_the_commit(world, install):
+    install("a1", "v1.0.0")
+    place_workflows(workspace(world.environment()).repository, world.root, "acme/nyl@v1.0.0", usage=PLAN_ONLY)
+    update_report(world)
+    assert nyl_pins(world) == {"v1.0.0"}
+
+    install("b2", "v2.0.0")
+    assert "actions-lock" not in update_text(update_report(world))
+    assert nyl_pins(world) == {"b2 # v2.0.0"}
