@@ -183,6 +183,8 @@ class UnitContext:
 
     The driver sets it before it prints the plan, and `confirm` clears it unless the plan awaits approval.
     """
+    unlisted_reads: tuple[str, ...] = ()
+    """For the receipt: the files that `watching_reads` has warned about, in this or an earlier execution."""
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)

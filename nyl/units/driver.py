@@ -99,6 +99,8 @@ class ReceiptFacts:
 
     nyl still masks their values in the next plan, because a plan that removes a value prints it.
     """
+    unlisted_reads: tuple[str, ...] = ()
+    """The tracked files that a Command read outside its `spec.files`. nyl has already warned about them."""
 
 
 @dataclass(frozen=True)

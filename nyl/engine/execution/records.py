@@ -268,6 +268,7 @@ def receipt_checkpoint(
         secret_ranges=facts.locate_secrets(outputs),
         artifact_secret_ranges=facts.locate_secrets(outcome.artifacts),
         sensitive_reads=unit.rendered.sensitive_reads,
+        unlisted_reads=outcome.unlisted_reads,
     )
     if not is_inspected:
         receipt = facts.with_secret_versions(unit.name, receipt)

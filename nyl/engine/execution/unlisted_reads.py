@@ -1,8 +1,13 @@
 """Warn about the tracked files that a Command reads, and that its `spec.files` neither lists nor excludes.
 
 Suppose that `deploy.sh` copies `config/app.conf`, and the unit has `files: [deploy.sh]`. An edit of `config/app.conf`
-then runs nothing, so nyl can notice the omission only while the script runs. That needs inotify. Nothing is stored, and
-the execution key does not depend on the result.
+then runs nothing, so nyl can notice the omission only while the script runs. That needs inotify.
+
+Many such reads are harmless: pytest opens `pyproject.toml`, and a migration imports the application. nyl cannot tell
+them from an omission, so it names each file only once. The receipt records the names, and later executions warn only
+about other files. The execution key does not depend on them.
+
+A *name* is written as in `spec.files`: a path relative to the project, or `dir/*` for several files of one directory.
 """
 
 import os
@@ -10,7 +15,7 @@ import posixpath
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
@@ -19,30 +24,48 @@ from nyl.engine.prepare.checkouts import Slot, UnitCheckouts
 from nyl.engine.prepare.content import MAIN, Content
 from nyl.engine.prepare.units import CheckedUnit
 
-_SHOWN = 5
+if TYPE_CHECKING:
+    from nyl.units.context import UnitContext
+
+_SHOWN = 20
 
 
 @contextmanager
-def warn_about_reads(unit: CheckedUnit, place: UnitCheckouts, slot: Slot, warnings: list[Diagnostic]) -> Iterator[None]:
-    """Watch the unit's checkout during the block, and add to `warnings` if it reads an unlisted file."""
+def warn_about_reads(unit: CheckedUnit, place: UnitCheckouts, slot: Slot, context: "UnitContext") -> Iterator[None]:
+    """Watch the unit's checkout during the block, and warn about the unlisted files that its receipt does not name.
+
+    Sets `context.unlisted_reads` to the names for the next receipt.
+    """
     spec = unit.rendered.spec
     request = place.layout.requests[place.layout.places[MAIN]]
     is_whole_commit = request.paths is None
-    watch = slot.watch_reads(place) if is_whole_commit and _relies_on_files(spec) else None
+    # A preview starts without receipts, so every pull request would repeat the warning.
+    is_checked = is_whole_commit and _relies_on_files(spec) and not context.is_preview
+    watch = slot.watch_reads(place) if is_checked else None
     yield
-    if watch is None:
-        return
     content = place.contents[MAIN]
-    unlisted = _unlisted(watch.read_files(), content, request.inputs, spec.get("files", ()))
-    if not unlisted:
-        return
-    names = _names(unlisted, content.folder)
+    unlisted = _unlisted(watch.read_files(), content, request.inputs, spec.get("files", ())) if watch else set()
+    recorded = set(context.receipt.unlisted_reads)
+    unreported = [path for path in unlisted if recorded.isdisjoint(_covering_names([path], content.folder))]
+    names = _names(unreported, request.inputs, content.folder)
+    if names:
+        context.warnings.append(_warning(unit, names))
+    kept = _still_unlisted(recorded, unlisted, request.inputs, content.folder)
+    context.unlisted_reads = tuple(sorted(kept | names))
+
+
+def _warning(unit: CheckedUnit, names: Collection[str]) -> Diagnostic:
     message = (
-        f"The command read {enumerated(names, _SHOWN)}, which `spec.files` does not cover. "
+        f"The command read {enumerated(sorted(names), _SHOWN)}, which `spec.files` does not cover. "
         "Changes there do not run the unit again."
     )
-    fix = _fix(spec, names[0])
-    warnings.append(Diagnostic(Code.INPUT_UNLISTED, message, fix, Severity.WARNING, location=unit.rendered.location))
+    if len(names) > _SHOWN:
+        message += " Once the unit has succeeded, `nyl get unit` lists all names under `unlistedReads`."
+    fix = (
+        "if changes to one of these files should run the unit, add it to `spec.files`, which runs the unit again; "
+        "otherwise do nothing, because nyl names each file only once per environment"
+    )
+    return Diagnostic(Code.INPUT_UNLISTED, message, fix, Severity.WARNING, location=unit.rendered.location)
 
 
 def _relies_on_files(spec: Mapping[str, Any]) -> bool:
@@ -57,8 +80,11 @@ def _unlisted(read: Collection[str], content: Content, listed: Iterable[str], gl
     # `git status` and similar commands compare the index with files that the script does not use.
     if any(f"/{path}".endswith("/.git/index") for path in read):
         return set()
+    submodules = content.entries.submodules
+    # `git log` and `git show` open the repository's `.mailmap`, even if they print no author.
+    read = set(read).difference(posixpath.join(root, ".mailmap") for root in ("", *submodules))
     unlisted = {path for path in read if path in content.entries}
-    for submodule in content.entries.submodules:
+    for submodule in submodules:
         if any(path.startswith(f"{submodule}/") and "/.git/" not in path for path in read):
             unlisted.add(submodule)
     unlisted.difference_update(listed)
@@ -67,29 +93,47 @@ def _unlisted(read: Collection[str], content: Content, listed: Iterable[str], gl
     return unlisted.difference(*(content.excluded_by(glob) or () for glob in globs))
 
 
-def _names(paths: Iterable[str], project: str) -> list[str]:
-    """Return the paths as `spec.files` would list them, with `dir/*` for several files of one directory."""
-    directories = {path: posixpath.dirname(path) for path in paths}
-    counts = Counter(directories.values())
+def _names(paths: Collection[str], listed: Iterable[str], project: str) -> set[str]:
+    """Return the names to report, with `dir/*` for several files of a directory that has no listed file."""
+    if not paths:
+        return set()
+    # Excluding `dir/*` would also drop the listed files there, and their changes would no longer run the unit.
+    with_listed_files = set(map(posixpath.dirname, listed))
+    counts = Counter(map(posixpath.dirname, paths))
     names = set()
-    for path, directory in directories.items():
-        # `*` also matches subdirectories, so here it would select the whole project.
+    for path in paths:
+        directory = posixpath.dirname(path)
+        # A directory that contains the project has unrelated files, such as the README.
         contains_project = not directory or f"{project}/".startswith(f"{directory}/")
-        name = f"{directory}/*" if counts[directory] > 1 and not contains_project else path
-        names.add(_printable(posixpath.relpath(f"/{name}", f"/{project}")))
-    return sorted(names)
+        is_abbreviated = counts[directory] > 1 and not contains_project and directory not in with_listed_files
+        names.add(_name(f"{directory}/*" if is_abbreviated else path, project))
+    return names
+
+
+def _still_unlisted(recorded: set[str], unlisted: Iterable[str], listed: Iterable[str], project: str) -> set[str]:
+    """Return the recorded names, except those of files that `spec.files` has listed since.
+
+    A name stays if this execution did not read its file, because a later one may. `dir/*` also stays if only some of
+    the files that were read there are listed.
+    """
+    if not recorded:
+        return recorded
+    now_listed = _covering_names(listed, project) - _covering_names(unlisted, project)
+    return recorded - now_listed
+
+
+def _covering_names(paths: Iterable[str], project: str) -> set[str]:
+    """Return every name that can stand for one of the paths: `sql/1.sql` and `sql/*` for `sql/1.sql`."""
+    files = set(paths)
+    directories = {posixpath.join(posixpath.dirname(path), "*") for path in files}
+    return {_name(path, project) for path in files | directories}
+
+
+def _name(path: str, project: str) -> str:
+    return _printable(posixpath.relpath(f"/{path}", f"/{project}"))
 
 
 def _printable(path: str) -> str:
     """Escape control characters and bytes that are not UTF-8, both of which Git allows in a name."""
     text = os.fsencode(path).decode(errors="backslashreplace")
     return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
-
-
-def _fix(spec: Mapping[str, Any], example: str) -> str:
-    # A `!` glob is an error without an earlier glob.
-    otherwise = "exclude the others with a leading `!`" if "files" in spec else "set `files: []` if there are none"
-    return (
-        f"in `spec.files`, list the files whose changes should run the unit, as in `'{example}'`, and {otherwise}; "
-        "any edit of `spec.files` runs the unit again, so leave a one-off script as it is"
-    )

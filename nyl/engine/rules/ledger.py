@@ -261,6 +261,7 @@ class Ledger(Struct, dict=True):
             allows_empty_secrets=allows_empty,
             secret_variables=observed.receipt.secret_variables,
             sensitive_reads=observed.receipt.sensitive_reads,
+            unlisted_reads=observed.receipt.unlisted_reads,
         )
 
     def provenance_of(self, unit: str) -> Provenance | None:

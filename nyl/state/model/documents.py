@@ -343,6 +343,8 @@ class Receipt(Document, frozen=True):
 
     sensitive_reads: tuple[str, ...] = ()
     """The names of the sensitive outputs in the Terraform states that the execution read."""
+    unlisted_reads: tuple[str, ...] = ()
+    """The files outside `spec.files` that a Command has read and nyl has reported, such as `VERSION` or `sql/*`."""
 
 
 class Work(StrEnum):

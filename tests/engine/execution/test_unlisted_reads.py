@@ -13,6 +13,7 @@ from tests.support.worlds.world import World
 pytestmark = pytest.mark.linux
 
 CODE = "NYL-INPUT-UNLISTED"
+OBSERVED = "observed/units/app.yaml"
 READS_CONFIG = "name=app; cat config/$name.conf"
 
 
@@ -31,6 +32,18 @@ def reads(result: Invocation) -> dict[str, str]:
     return {unit: text.removeprefix("The command read ").partition(", which")[0] for unit, text in messages.items()}
 
 
+def rerun(world: World, script: str, **spec: Any) -> dict[str, str]:
+    """Deploy another version of `app`, and return the paths in its warning."""
+    world.unit("app", script=script, **spec).commit()
+    result = world.reconcile()
+    assert result.verdicts() == {"app": "executed"}
+    return reads(result)
+
+
+def recorded(world: World) -> list[str]:
+    return world.stored(OBSERVED)["receipt"]["unlistedReads"]
+
+
 def test_only_a_file_that_is_neither_listed_nor_excluded_is_reported(world: World) -> None:
     world.unit("computed", script=READS_CONFIG)
     world.unit("listed", script=READS_CONFIG, files=["scripts/listed.sh", "config"])
@@ -42,8 +55,109 @@ def test_only_a_file_that_is_neither_listed_nor_excluded_is_reported(world: Worl
     result = world.initialise().reconcile()
 
     assert reads(result) == {"computed": "config/app.conf"}
-    assert "`'config/app.conf'`" in warnings(result)["computed"]["fix"]
-    assert "leave a one-off script as it is" in warnings(result)["computed"]["fix"]
+    assert "otherwise do nothing" in warnings(result)["computed"]["fix"]
+
+
+@pytest.mark.slow
+def test_a_later_run_names_only_the_new_files(world: World) -> None:
+    world.write("config/db.conf", "").unit("app", script=READS_CONFIG).initialise().reconcile()
+
+    assert rerun(world, "cat config/*") == {"app": "config/db.conf"}
+    assert rerun(world, "cat ./config/*") == {}
+    assert recorded(world) == ["config/app.conf", "config/db.conf"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("script", "spec"),
+    [("true", {}), ("touch config/*; git status", {}), (READS_CONFIG, {"fingerprint": "true"})],
+    ids=["not read", "reads the index", "not watched"],
+)
+def test_a_name_outlasts_a_run_that_does_not_find_it(world: World, script: str, spec: dict[str, str]) -> None:
+    world.unit("app", script=READS_CONFIG).initialise().reconcile()
+
+    assert rerun(world, script, **spec) == rerun(world, READS_CONFIG) == {}
+
+
+@pytest.mark.slow
+def test_a_name_outlasts_an_inspection(world: World) -> None:
+    inspect = 'echo {} > "$NYL_OUTPUTS"'
+    world.unit("app", script=READS_CONFIG, inspect=inspect).initialise().reconcile()
+    first = world.stored(OBSERVED)["receipt"]
+    world.unit("app", script="kill -KILL $$", inspect=inspect).commit()
+    world.reconcile(exits=None)
+
+    world.reconcile()
+
+    assert world.stored(OBSERVED)["receipt"]["executionKey"] != first["executionKey"]
+    assert recorded(world) == ["config/app.conf"]
+
+
+@pytest.mark.slow
+def test_a_recorded_directory_covers_its_files_but_not_its_subdirectories(world: World) -> None:
+    world.write("config/db.conf", "").write("config/new", "").write("config/tls/key", "")
+    assert reads(world.unit("app", script="cat config/*.conf").initialise().reconcile()) == {"app": "config/*"}
+
+    assert rerun(world, "cat config/new config/tls/key") == {"app": "config/tls/key"}
+    assert rerun(world, "cat config/*.conf", files=["scripts/app.sh", "config/app.conf"]) == {}
+
+
+@pytest.mark.slow
+def test_listing_a_file_removes_its_name_from_the_receipt(world: World) -> None:
+    script = f"{READS_CONFIG}; cat sql/* VERSION"
+    world.write("sql/1", "").write("sql/2", "").write("VERSION", "").unit("app", script=script).initialise().reconcile()
+
+    assert rerun(world, script, files=["scripts/app.sh", "config/app.conf", "sql/*"]) == {}
+    assert recorded(world) == ["VERSION"]
+
+
+@pytest.mark.slow
+def test_the_warning_repeats_until_the_unit_succeeds(world: World) -> None:
+    world.unit("app", script=f"{READS_CONFIG}; exit 1", idempotent=True).initialise().reconcile(exits=3)
+
+    assert rerun(world, READS_CONFIG, idempotent=True) == {"app": "config/app.conf"}
+
+
+@pytest.mark.slow
+def test_each_environment_gets_the_warning(world: World) -> None:
+    world.environment("prod").unit("app", script=READS_CONFIG).initialise("dev", "prod").reconcile()
+
+    assert reads(world.reconcile("-e", "prod")) == {"app": "config/app.conf"}
+
+
+@pytest.mark.slow
+def test_excluding_the_printed_names_drops_no_listed_file(world: World) -> None:
+    for name in ("README.md", "values-dev.yaml", "values-prod.yaml", "ci/a", "ci/b", "ci/listed/c"):
+        world.write(f"chart/{name}", "")
+    script = "find chart -type f -exec cat {} +"
+    files = ["scripts/app.sh", "chart/values-{{ environment.metadata.name }}.yaml", "chart/ci/listed"]
+
+    names = reads(world.unit("app", script=script, files=files).initialise().reconcile())["app"].split(", ")
+
+    assert names == ["chart/README.md", "chart/ci/*", "chart/values-prod.yaml"]
+    rerun(world, script, files=[*files, *(f"!{name}" for name in names)])
+    for listed in ("chart/values-dev.yaml", "chart/ci/listed/c"):
+        world.write(listed, "edited").commit()
+        assert world.reconcile().verdicts() == {"app": "executed"}
+
+
+@pytest.mark.slow
+def test_nyl_get_unit_shows_the_names_that_a_long_warning_omits(world: World) -> None:
+    for number in range(21):
+        world.write(f"data/{number:02}/file", "")
+
+    [warning] = warnings(world.unit("app", script="cat data/*/*").initialise().reconcile()).values()
+
+    assert "data/19/file and 1 more" in warning["message"]
+    assert "`nyl get unit`" in warning["message"]
+    assert "data/20/file" in world.nyl("get", "unit", "app", "-e", "dev").stdout
+
+
+def test_the_mailmap_that_git_reads_is_not_reported(world: World) -> None:
+    world.write(".mailmap", "").write("config/.mailmap", "")
+    world.unit("app", script="git show -s --format=%ct; git log -1; cat config/.mailmap")
+
+    assert reads(world.initialise().reconcile()) == {"app": "config/.mailmap"}
 
 
 def test_an_exclusion_also_silences_the_warning_about_a_file_that_the_command_names(world: World) -> None:
@@ -115,10 +229,8 @@ def test_parallel_units_get_their_own_reads(world: World) -> None:
 
 
 @pytest.mark.slow
-def test_nothing_is_stored_and_an_unlisted_edit_runs_nothing(world: World) -> None:
+def test_an_unlisted_edit_runs_nothing(world: World) -> None:
     world.unit("app", script=READS_CONFIG).initialise().reconcile()
-    assert not world.git("grep", "app.conf", *world.state_refs(), cwd=world.origin, check=False)
-    assert "app.conf" not in world.message()
 
     world.write("config/app.conf", "2\n").commit()
     result = world.reconcile()
@@ -127,13 +239,10 @@ def test_nothing_is_stored_and_an_unlisted_edit_runs_nothing(world: World) -> No
 
 
 @pytest.mark.slow
-def test_a_unit_without_files_is_not_told_to_exclude_one(world: World) -> None:
+def test_a_unit_without_files_gets_the_warning(world: World) -> None:
     world.write("units/app.yaml", command("app", ["sh", "-c", READS_CONFIG]))
 
-    [warning] = warnings(world.initialise().reconcile()).values()
-
-    assert "`files: []`" in warning["fix"]
-    assert "!" not in warning["fix"]
+    assert reads(world.initialise().reconcile()) == {"app": "config/app.conf"}
 
 
 @pytest.mark.slow
@@ -144,17 +253,17 @@ def test_the_reported_paths_work_in_files_of_a_project_in_a_subdirectory(tmp_pat
         world.write(path, "")
     script = f"cat {' '.join(paths)}"
     listed = reads(world.unit("app", script=script).initialise().reconcile())["app"]
-    assert listed == "../LICENSE, ../VERSION, ../shared/*, one, two and 1 more"
+    assert listed == "../LICENSE, ../VERSION, ../shared/*, one, two, web/index.html"
 
-    names = [*listed.removesuffix(" and 1 more").split(", "), "web/index.html"]
-    world.unit("app", script=script, files=["scripts/app.sh", *names])
+    names = listed.split(", ")
+    world.unit("listed", script=script, files=["scripts/listed.sh", *names]).unit("app", script=f"{script} one")
     world.unit("other", script=script, files=["scripts/other.sh", *(f"!{name}" for name in names)]).commit()
     assert world.reconcile().diagnostics == []
 
 
 @pytest.mark.slow
 def test_a_symlink_is_reported_as_its_target_and_a_submodule_as_a_whole(world: World) -> None:
-    library = World(world.tmp / "library").write("lib/a", "").write("lib/b", "")
+    library = World(world.tmp / "library").write("lib/a", "").write("lib/b", "").write(".mailmap", "")
     library.commit()
     world.git("submodule", "add", library.origin, "vendor")
     (world.project / "link").symlink_to("config")
@@ -162,6 +271,7 @@ def test_a_symlink_is_reported_as_its_target_and_a_submodule_as_a_whole(world: W
     world.unit("listed", script="cat vendor/lib/*", files=["scripts/listed.sh", "vendor/lib/a"])
     world.unit("excluded", script="cat vendor/lib/*", files=["scripts/excluded.sh", "!vendor"])
     world.unit("git-status", script="touch vendor/lib/a; git -C vendor status")
+    world.unit("git-log", script="git -C vendor log -1")
 
     assert reads(world.initialise().reconcile()) == {"linked": "config/app.conf", "vendored": "vendor"}
 
