@@ -14,7 +14,7 @@ from tests.support.actions.events import pull_request
 from tests.support.actions.runner import ACTION
 from tests.support.actions.third_party import SCRIPTS, composite_action
 from tests.support.environment import SYSTEM_PATH
-from tests.support.manual import ROOT, Step, check_listed_files, shows, steps
+from tests.support.manual import ROOT, Step, check_listed_files, code_block, run_script, shows, steps
 from tests.support.servers.git_host import serve_git_host
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import TOKEN
@@ -117,7 +117,7 @@ def reader(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Reader]:
 
 @pytest.mark.long
 def test_the_readme_deploys_migrates_comments_and_rolls_back(reader: Reader) -> None:
-    declare, deploy, migrate, add_workflow, roll_back = steps("README.md")
+    declare, deploy, migrate, install_hook, add_workflow, roll_back = steps("README.md")
 
     reader.paste(declare)
     assert "warning" not in reader.paste(deploy)
@@ -127,6 +127,7 @@ def test_the_readme_deploys_migrates_comments_and_rolls_back(reader: Reader) -> 
     assert "warning" not in reader.paste(migrate)
     assert reader.live("staging") == reader.live("production") == ("small", "release2")
 
+    reader.paste(install_hook)
     reader.paste(add_workflow)
     base = reader.commit()
     comment = reader.plan_comment(base, reader.resize("large").commit(branch="resize"))
@@ -143,3 +144,16 @@ def test_the_readme_deploys_migrates_comments_and_rolls_back(reader: Reader) -> 
     assert reader.live("staging") == ("large", "release3")
     assert reader.git("ls-files", ".nyl") == ""
     assert reader.git("show", "HEAD:environments/live.tfvars") == "size = 3"
+
+
+def test_the_readme_installs_the_hook_in_a_fresh_clone(tmp_path: Path) -> None:
+    world = World(tmp_path).environment().unit("app")
+    world.commit()
+    clone = world.clone("fresh")
+    install = code_block("README.md", "nyl hooks install")
+    push_typo = "echo 'timeot: 5m' >> units/app.yaml && git commit -qam 'Set a timeout'\ngit push  # exits 1"
+
+    run_script(install, clone, world.environ)
+    run_script(install, clone, world.environ)  # Installing it again is harmless.
+
+    assert "error NYL-" in run_script(push_typo, clone, world.environ)
