@@ -236,6 +236,7 @@ def open_invocation(
     *,
     requires_promotion: bool = True,
     promotions: Mapping[str, PromotionRecord] | None = None,
+    is_plan: bool = False,
 ) -> Invocation:
     """Select, render and order environments. `author` is used for commits and defaults to Git's identity.
 
@@ -244,6 +245,8 @@ def open_invocation(
     A command that executes no units can pass `requires_promotion=False`. An environment that still awaits its first
     promotion is then rendered at its last reconciled commit, or at HEAD. `nyl plan --promote` passes `promotions`: by
     promotion path, the records to use instead of the stored ones.
+
+    --worktree requires `allowUnprotectedSource`, except with `is_plan`, because a plan deploys and pushes nothing.
     """
     project = workspace.worktree
     for name in selection.names:
@@ -258,7 +261,7 @@ def open_invocation(
             "select one environment with -e",
         )
     watch_sources(workspace, selected)
-    snapshot = _capture(workspace, selected[0]) if choice.worktree else None
+    snapshot = _capture(workspace, selected[0], is_plan=is_plan) if choice.worktree else None
     invocation = Invocation.unrendered(workspace, author, concurrency)
     invocation.snapshot_commit = snapshot.commit if snapshot else None
     rendered: dict[str, RenderedEnvironment] = {}
@@ -343,8 +346,9 @@ def _follows(source: EnvironmentSource, branch: str | None) -> bool:
     return branch is None or source.revision in (None, branch, f"refs/heads/{branch}")
 
 
-def _capture(workspace: Workspace, environment: Environment) -> WorktreeSnapshot:
-    check_snapshot_source(workspace, environment)
+def _capture(workspace: Workspace, environment: Environment, *, is_plan: bool) -> WorktreeSnapshot:
+    if not is_plan:
+        check_snapshot_source(workspace, environment)
     base = workspace.head
     workspace.listener(
         Step(
@@ -354,12 +358,14 @@ def _capture(workspace: Workspace, environment: Environment) -> WorktreeSnapshot
         )
     )
     snapshot = capture(workspace.repository, base, workspace.cache_folder)
+    kept_at = snapshot.ref
+    if not is_plan:
+        kept_at += f", and in the history of {environment.state.observed_ref} when the run records state"
     workspace.listener(
         Step(
             environment.name,
             f"snapshot {'created' if snapshot.created else 'reused'}: {snapshot.commit} with {snapshot.files} files "
-            f"in {snapshot.seconds:.1f} s, kept at {snapshot.ref}, and in the history of "
-            f"{environment.state.observed_ref} when the run records state",
+            f"in {snapshot.seconds:.1f} s, kept at {kept_at}",
             is_lasting=True,
         )
     )

@@ -245,7 +245,7 @@ def snapshot_notice(environment: str, source: Source) -> tuple[Diagnostic, ...]:
 
 
 def check_snapshot_source(workspace: Workspace, environment: Environment) -> None:
-    """Raise NYL-SOURCE-UNREACHABLE unless the environment allows unprotected sources, such as a snapshot.
+    """Raise NYL-SOURCE-UNREACHABLE unless the environment may deploy unprotected sources, such as a snapshot.
 
     Rendering errors and NYL-WORKTREE-REFUSED take precedence, because that setting would not fix them.
     """
@@ -355,13 +355,13 @@ def uncommitted_notice(
         relevant.update(_input_files(unit, inputs, changed_files))
     if relevant.isdisjoint(changed):
         return ()
-    setting = "" if environment.allow_unprotected_source else " (requires `spec.allowUnprotectedSource: true`)"
+    commands = "plan and reconcile" if environment.allow_unprotected_source else "plan"
     return (
         Diagnostic(
             Code.SOURCE_UNCOMMITTED,
             f"{environment.name} uses commit {source.commit[:12]} without the uncommitted changes to "
             f"{enumerated(sorted(relevant & changed))}.",
-            f"commit the changes, or plan and reconcile with --worktree{setting}",
+            f"commit the changes, or {commands} with --worktree",
             Severity.WARNING,
             environment.name,
         ),
