@@ -31,6 +31,7 @@ from tests.compatibility import (
     record_summaries,
     record_terragrunt_adoption,
     record_tree_preview,
+    record_unlisted_reads,
     record_updates,
 )
 from tests.compatibility.recording import recording
@@ -58,6 +59,7 @@ PROJECTS = {
     "summaries": record_summaries.record,
     "terragrunt": record_terragrunt_adoption.record,
     "tree-preview": record_tree_preview.record,
+    "unlisted-reads": record_unlisted_reads.record,
     "updates": record_updates.record,
 }
 

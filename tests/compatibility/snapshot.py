@@ -9,7 +9,9 @@ import subprocess
 from pathlib import Path
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
-from scripts.versions import RELEASES
+import pytest
+
+from scripts.versions import COMMITS, RELEASES
 from tests.support.worlds.world import World
 
 FIXTURE = Path(__file__).with_name("fixture")
@@ -41,6 +43,16 @@ def restore(directory: Path, release: str) -> World:
     world.git("fetch", "-q", "origin", "main")
     world.git("reset", "-q", "--hard", "FETCH_HEAD")
     return world
+
+
+def released_code(release: str, directory: Path) -> dict[str, str]:
+    """Extract a release into `directory`, and return the variables with which `nyl` runs it."""
+    root = Path(__file__).parents[2]
+    archive = subprocess.run(["git", "archive", COMMITS[release], "nyl"], cwd=root, capture_output=True)
+    if archive.returncode:
+        pytest.skip(f"this checkout lacks the commit of {release}; run `git fetch --unshallow`")
+    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    return {"PYTHONPATH": str(directory)}
 
 
 def use_fixed_url(world: World) -> None:

@@ -8,11 +8,15 @@ import pytest
 
 from tests.scenarios.action.conftest import Runners
 from tests.support.actions.events import Event, merge_group, pull_request, push, workflow_dispatch
+from tests.support.actions.hosting import Hosting
 from tests.support.actions.steps import StepsRun
+from tests.support.servers.git_host import serve_git_host
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_faults import read_only, secondary_limit
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
 from tests.support.worlds.world import World
+
+OPEN_UNLISTED_FILE = r"(?s)<details open>(?:(?!</details>).)*NYL-INPUT-UNLISTED.*`config/app.conf`.*</details>"
 
 
 @pytest.fixture
@@ -125,7 +129,22 @@ def test_a_deployments_comment_shows_an_unlisted_file_open(plans: Plans, server:
     assert not plans.on(push(merge), command="reconcile", comment="always").failed
 
     [comment] = server.comments
-    assert re.search(r"<details open>.*NYL-INPUT-UNLISTED.*`config/app.conf`.*</details>", comment.body, re.DOTALL)
+    assert re.search(OPEN_UNLISTED_FILE, comment.body)
+
+
+@pytest.mark.linux
+@pytest.mark.long
+def test_a_routine_merge_comments_with_the_unlisted_file_open(world: World) -> None:
+    world.environment("dev").write("config/app.conf", "").unit("a").nyl("init", "--github")
+    world.initialise().reconcile()
+    merge = world.unit("a", script="cat config/*").commit(push=False)
+
+    with serve_git_host(world) as host:
+        github = Hosting(host)
+        github.api.pulls = [Pull(head_sha=merge, merge_sha=merge)]
+        assert github.merge(), github.log
+
+    assert re.search(OPEN_UNLISTED_FILE, github.api.comments[-1].body)
 
 
 def test_a_rejected_comment_is_a_warning(plans: Plans, server: GitHubServer, sha: str) -> None:
