@@ -12,6 +12,7 @@ after the hold requires explicit approval of its plan. If the command turns out 
 the record is withdrawn. See docs/operations/teardown.md.
 """
 
+import re
 import shlex
 from collections.abc import Callable, Mapping
 
@@ -41,6 +42,8 @@ from nyl.state.model.snapshot import StateSnapshot
 
 _MAX_COMMAND_LENGTH = 200
 """Applies to messages only; the state stores the full command."""
+_RESOURCE_ADDRESS = re.compile(r"(module\..+\.)?[a-z0-9]+_[\w-]+\.[\w-]+(\[.+\])?")
+"""Matches `random_id.key` and `module.db["a"].aws_db_instance.this[0]`."""
 _APPROVAL_WITH_DIGEST = ApprovalPolicy(ApprovalBinding.PLAN, require_digest=True)
 
 _PLACEHOLDER_KIND = ("unknown", "Unknown")
@@ -200,13 +203,17 @@ def repair_approval_reason(repair: Repair | None) -> str:
 def stored_command(kind: str, arguments: tuple[str, ...]) -> tuple[str, ...]:
     """Return a repair's arguments as nyl's state stores them.
 
-    The ID in `import ADDRESS ID` is omitted, because the ID of a `random_id` resource is its secret value.
+    `import random_id.key c2VjcmV0 -no-color` is stored as `import random_id.key <id>`, because an ID can be a secret.
+    A mistyped command can have the ID in any position, so only the first word that looks like an address is kept.
     """
     words = [argument for argument in arguments if not argument.startswith("-")]
-    is_import = len(words) > 1 and words[0] == "import"
-    if kind in TERRAFORM_KINDS and is_import:
-        return (*arguments[:-1], "<id>")
-    return arguments
+    # The second word counts too, for mistakes such as `state import` and `terraform import`.
+    if kind not in TERRAFORM_KINDS or "import" not in words[:2]:
+        return arguments
+    if arguments[arguments.index("import") + 1 :] in ((), ("-help",)):
+        return arguments
+    address = next(filter(_RESOURCE_ADDRESS.fullmatch, words), "<address>")
+    return ("import", address, "<id>")
 
 
 def describe_repair(repair: Repair) -> str:
