@@ -17,7 +17,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 
-from nyl.core.diagnostics import Diagnostic, Problems
+from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.references import reachable
@@ -48,6 +48,7 @@ class ResourceEdges:
         self._renderings: dict[str, Rendering] = {}
         # Each of these is the `_find_` method of the same name, with its results cached.
         self._links = cache(self._find_links)
+        self._unit_links = cache(self._find_unit_links)
         self._units_by_resource = cache(self._find_units_by_resource)
         self._sensitive_outputs = cache(self._find_sensitive_outputs)
         self._required_producers = cache(self._find_required_producers)
@@ -72,6 +73,10 @@ class ResourceEdges:
             warnings += unit_warnings
         return replace(rendering, units=units, warnings=tuple(warnings))
 
+    def outage(self, environment: str) -> NylError | None:
+        """Return the error of an unreachable repository that kept one of an environment's units from being analyzed."""
+        return self._sources.outages.get(environment)
+
     def _resolve_links(
         self, environment: str, unit: RenderedUnit, links: Sequence[Link]
     ) -> tuple[RenderedUnit, list[Diagnostic]]:
@@ -92,7 +97,7 @@ class ResourceEdges:
     def sensitive_reads(self, environment: str, name: str) -> tuple[str, ...]:
         """Return the names of the sensitive outputs of every unit whose resources a unit may read."""
         names: set[str] = set()
-        for link in self._links(environment).get(name, ()):
+        for link in self._unit_links(environment, name):
             # A link without an owner has a warning that advises listing its producer in `dependsOn`, so look there.
             producers = self._owners_of(environment, link) or self._rendering(environment).units[name].depends_on
             for producer in producers:
@@ -193,10 +198,16 @@ class ResourceEdges:
 
     def _find_links(self, environment: str) -> dict[str, Sequence[Link]]:
         reads: dict[str, Sequence[Link]] = {}
-        for name, unit in sorted(self._rendering(environment).units.items()):
-            if links := self._sources.reads(self._environments[environment], unit):
+        for name in sorted(self._rendering(environment).units):
+            if links := self._unit_links(environment, name):
                 reads[name] = links
         return reads
+
+    def _find_unit_links(self, environment: str, name: str) -> Sequence[Link]:
+        unit = self._rendering(environment).units.get(name)
+        if unit is None:
+            return ()
+        return self._sources.reads(self._environments[environment], unit)
 
     def _find_units_by_resource(self, environment: str) -> Mapping[str, Sequence[str]]:
         owners = defaultdict(list)

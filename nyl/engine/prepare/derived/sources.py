@@ -16,6 +16,7 @@ from typing import Self, TypeVar
 
 from msgspec import Struct
 
+from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.engine.prepare.content import Content, rooted
 from nyl.engine.prepare.sources import Source, UnitSources, repository_url
@@ -71,6 +72,8 @@ class AnalyzedSources:
         """By repository, commit, and the submodules whose files the tree includes."""
         self.unit_sources: dict[str, UnitSources] = {}
         """Each environment's resolver of revisions. A run must use the same commits, even if a branch moves."""
+        self.outages: dict[str, NylError] = {}
+        """By environment, the error of a unit that was not analyzed because its repository was unreachable."""
 
     @classmethod
     def at(cls, workspace: Workspace, project: Project, commit: str) -> Self:
@@ -139,7 +142,9 @@ class AnalyzedSources:
     ) -> tuple[_T, ...]:
         try:
             opened = self._open_directory(environment, unit, source)
-        except NylError:  # The unit's own environment reports it, and no other may fail because of it.
+        except NylError as error:  # The unit's own environment reports it, and no other may fail because of it.
+            if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:  # That environment's next fetch may succeed.
+                self.outages.setdefault(environment.name, error.about(environment=environment.name, unit=unit.name))
             return ()
         if opened is None:
             return ()
