@@ -18,14 +18,12 @@ from nyl.engine.model.requests import no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.prepare.states import state_of
+from nyl.engine.prepare.states import ledger_of, state_of
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.attempts import predates_empty_secret_check
 from nyl.engine.run.transaction import named_units
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.lease import assess_lease
 from nyl.state.model.snapshot import StateSnapshot
-from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import Failed
 from nyl.units.withheld import UnitOperation
 
@@ -55,9 +53,9 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
     loaded = recorded_units.read((document,))[name]
     if isinstance(loaded, NylError):
         raise loaded
-    # nyl 0.1.0 accepted empty secrets, so allow them for a unit that it may have deployed.
-    allows_empty_secrets = predates_empty_secret_check(document, snapshot.observed.get(name))
-    receipt = ReceiptFacts(allows_empty_secrets=allows_empty_secrets)
+    ledger = ledger_of(store, snapshot)
+    ledger.desired[name] = document  # A killed run's document is not in the snapshot yet.
+    receipt = ledger.facts_of(name)
 
     def unlock_in_checkout(context: "UnitContext") -> ToolOutcome:
         def show(text: str) -> None:

@@ -53,11 +53,11 @@ from nyl.engine.model.results import AttestationReport, EnvironmentReport, Findi
 from nyl.engine.prepare.environment import checkout_warning
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
-from nyl.engine.prepare.states import runner_name, stored_artifact
+from nyl.engine.prepare.states import ledger_of, runner_name
 from nyl.engine.prepare.units import recovery_policy
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import imported_state
-from nyl.engine.rules.attempts import predates_clone_checkouts, predates_empty_secret_check
+from nyl.engine.rules.attempts import predates_clone_checkouts
 from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports, upstream_runs
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.holds import effective_policy, repair_of
@@ -146,7 +146,10 @@ class _Verifier:
         self._run = transaction.run
         self._drift_repair = repair
         self._only = only
-        self._recorded_units = RecordedUnits(self._workspace, self._name, self._store.access.repository)
+        rendered = invocation.rendered.get(self._name)
+        planned_commit = rendered.source.commit if rendered else None
+        repository = self._store.access.repository
+        self._recorded_units = RecordedUnits(self._workspace, self._name, repository, planned_commit=planned_commit)
 
     def report(self) -> Job[EnvironmentReport]:
         """Run the drivers' checks and write new findings. If cancelled, raise NYL-RUN-CANCELLED without writing."""
@@ -232,7 +235,8 @@ class _Verifier:
         """Check the units in parallel, and pair each outcome with its receipt. Also return the executor's warnings."""
         if not units:
             return (), ()
-        receipts = {name: self._receipt_facts(snapshot, name) for name in units}
+        ledger = ledger_of(self._store, snapshot)
+        receipts = {name: ledger.facts_of(name) for name in units}
         with open_executor(self._invocation, self._recorded_units) as executor:
             outcomes = yield from _verify_each(executor, units, receipts)
             # nyl 0.2.0 and earlier checked out some files differently, which can now look like drift. An upgrade must
@@ -275,22 +279,6 @@ class _Verifier:
         # `missing_credentials` counts the withheld variables as set.
         missing_but_not_withheld = missing_credentials(spec, environ, keys, has_env_secrets=has_env_secrets)
         return not missing_but_not_withheld
-
-    def _receipt_facts(self, snapshot: StateSnapshot, name: str) -> ReceiptFacts:
-        observed = snapshot.observed[name]
-        read_artifact = stored_artifact(self._store)
-        receipt = observed.receipt
-        assert receipt is not None
-        artifacts = {key: read_artifact(snapshot, name, key) for key in receipt.artifacts}
-        # nyl 0.1.0 accepted empty secrets, so a unit that it deployed may have them although its spec forbids that.
-        allows_empty = predates_empty_secret_check(snapshot.desired[name], observed)
-        return ReceiptFacts(
-            receipt.outputs,
-            artifacts,
-            observed.unit.uid,
-            allows_empty_secrets=allows_empty,
-            secret_variables=receipt.secret_variables,
-        )
 
     def _has_new_findings(self, results: _Results, snapshot: StateSnapshot) -> bool:
         return bool(changed_attestations(results.checks, snapshot)) or any(

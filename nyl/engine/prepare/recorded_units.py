@@ -83,6 +83,8 @@ class RecordedUnits(Struct, dict=True):
     environment: str
     state_repository: Repository
     source: str | None = None
+    planned_commit: str | None = None
+    """The commit that a plan of the environment would use, if known. The units mask the outputs that it marks."""
     _remotes: dict[str | None, SourceRemote] = {}  # by URL
     _contents: dict[tuple[str | None, str], Content] = {}  # by URL and commit
     _substitutes: dict[tuple[str, str, str], Content] = {}  # by unit name, pointer and missing commit
@@ -145,31 +147,38 @@ class RecordedUnits(Struct, dict=True):
         inputs = declared_inputs(unit).afterwards
         unit_contents = UnitContents(unit, inputs, self._contents_by_pointer(document, inputs), document.inputs.sources)
         input_files_by_unit = self._input_reader.read([unit_contents])
-        # `provenance` has an entry for each reference that read another unit's receipt.
-        has_producers = unit.rendered.depends_on or document.provenance
-        if is_terraform(unit.rendered) and has_producers:
-            sensitive_names = self._sensitive_output_names(document)
+        if is_terraform(unit.rendered):
+            sensitive_names = self._sensitive_output_names(document, unit)
             unit = replace(unit, rendered=replace(unit.rendered, sensitive_reads=sensitive_names))
         return RecordedUnit(document, unit, plan_checkouts(unit_contents, input_files_by_unit[unit.name]))
 
-    def _sensitive_output_names(self, document: DesiredUnit) -> tuple[str, ...]:
+    def _sensitive_output_names(self, document: DesiredUnit, unit: CheckedUnit) -> tuple[str, ...]:
         """Return the names of the sensitive outputs in the other Terraform states that a unit reads.
 
         Their values must be hidden, but `terraform_remote_state` does not mark them as sensitive. The names therefore
-        come from the producers' files.
+        come from the producers' files. Suppose that a team marks an output as sensitive and rotates it, while the
+        reader is still deployed from an older commit. Only the newer commits reveal that, so they are searched too.
         """
+        commits = [self.workspace.head, self.planned_commit]
+        # Each unit may have another deployed commit, and loading one is slow. The receipt has the names that the unit
+        # last ran with, so skip it without producers. `provenance` lists the references that read another's receipt.
+        if unit.rendered.depends_on or document.provenance:
+            commits.append(self._project_content(document).commit)
+        names: set[str] = set()
+        for commit in filter(None, commits):
+            with suppress(NylError):  # A project that no longer loads must not prevent a teardown.
+                for name in (unit.name, *former_names(document)):
+                    names.update(self._edges_at(commit).sensitive_reads(self.environment, name))
+        return tuple(sorted(names))
+
+    def _edges_at(self, commit: str) -> "ResourceEdges":
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
-        commit = self._project_content(document).commit
-        names: list[str] = []
-        with suppress(NylError):  # A project that no longer loads must not prevent a teardown.
-            if commit not in self._edges:
-                project = self.workspace.partial_project_at(commit)
-                self._edges[commit] = ResourceEdges(AnalyzedSources.at(self.workspace, project, commit))
-            for unit in (document.unit.name, *former_names(document)):
-                names += self._edges[commit].sensitive_reads(self.environment, unit)
-        return tuple(names)
+        if commit not in self._edges:
+            project = self.workspace.partial_project_at(commit)
+            self._edges[commit] = ResourceEdges(AnalyzedSources.at(self.workspace, project, commit))
+        return self._edges[commit]
 
     def _contents_by_pointer(self, document: DesiredUnit, inputs: Inputs) -> dict[str, Content]:
         """Return the files of the source commit and of each source field, by pointer."""

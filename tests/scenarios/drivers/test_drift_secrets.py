@@ -1,0 +1,67 @@
+"""A drift check masks the outputs of a remote state that the reader's plan masks."""
+
+import os
+
+import pytest
+
+from tests.scenarios.drivers.test_remote_state_secrets import printed
+from tests.support import tools
+from tests.support.secrets import written
+from tests.support.worlds.remote_states import declare_root, remote_state, state_path, write_root
+from tests.support.worlds.terragrunt import environments
+
+OUTPUTS = """
+output "host" { value = "db.internal" }
+output "password" {
+  value     = "first-password"
+  sensitive = %s
+}
+"""
+READER = """
+locals { db = data.terraform_remote_state.db.outputs }
+resource "terraform_data" "app" { input = "${local.db.host} ${local.db.password}" }
+resource "terraform_data" "users" { for_each = toset([local.db.password]) }
+"""
+LATER_STAGE = '[github]\nstages = ["dev", "prod"]\n'
+
+
+def deploy(world, producer, *, sensitive, **dev):
+    """Deploy a producer, and then its reader `dev/app`."""
+    world.environ["PATH"] = os.pathsep.join([str(tools.tofu().parent), world.environ["PATH"]])
+    environments(environments(world, "prod"), "dev", **dev).write("nyl.toml", LATER_STAGE)
+    declare_root(world, producer, extra=OUTPUTS % sensitive)
+    declare_root(world, "dev/app", extra=READER + remote_state("db", state_path(world, producer)))
+    world.initialise("dev", "prod")
+    if producer.startswith("prod/"):
+        world.reconcile("-e", "prod")
+    world.reconcile()
+
+
+def assert_masked_after_rotation(world, producer):
+    state = state_path(world, producer)
+    state.write_text(state.read_text().replace("first-password", "canary-rotated"))
+    assert "db.internal ***" in printed(world, "verify", "--unit", "app", exits=3)
+    assert not [text for text in written(world.origin) if b"canary" in text]
+
+
+@pytest.mark.parametrize("is_declared", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_the_password_of_a_producer_in_a_later_stage_is_masked(world, is_declared):
+    deploy(world, "prod/db", sensitive="true")
+    if not is_declared:  # Only the receipt has the output's name.
+        world.remove("units/prod/db.yaml").commit()
+    assert_masked_after_rotation(world, "prod/db")
+
+
+@pytest.mark.parametrize("producer", ["prod/db", pytest.param("dev/db", marks=pytest.mark.long)])
+def test_an_output_that_was_marked_after_the_reader_ran_is_masked(world, producer):
+    deploy(world, producer, sensitive="false")
+    write_root(world, producer, extra=OUTPUTS % "true").commit()
+    assert_masked_after_rotation(world, producer)
+
+
+@pytest.mark.long
+def test_an_output_that_only_the_followed_branch_marks_is_masked(world):
+    deploy(world, "dev/db", sensitive="false", source={"revision": "main"})
+    write_root(world, "dev/db", extra=OUTPUTS % "true").commit()
+    world.git("reset", "--hard", "HEAD^")
+    assert_masked_after_rotation(world, "dev/db")
