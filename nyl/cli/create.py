@@ -60,7 +60,3 @@ def unit_command(name: str, kind: str, labels: tuple[Mapping[str, str], ...], ou
     return run_edit(
         "create", Editable.UNIT, output, lambda workspace: create(workspace, Editable.UNIT, name, wanted, kind)
     )
-
-
-# Earlier releases had a package here. Python looks for its modules only if `__path__` exists.
-__path__: list[str] = []

@@ -52,7 +52,3 @@ def unit_command(name: str, output: str) -> "Exit":
     from nyl.project.editing.resources import Editable
 
     return run_edit("delete", Editable.UNIT, output, lambda workspace: delete(workspace, Editable.UNIT, name))
-
-
-# Earlier releases had a package here. Python looks for its modules only if `__path__` exists.
-__path__: list[str] = []

@@ -193,8 +193,3 @@ def _refs_for_empty_input() -> "tuple[PushedRef, ...]":
     )
     head = repository.resolve("HEAD")
     return (PushedRef("HEAD", head, None),) if head else ()
-
-
-# Import paths of earlier releases, such as `nyl.cli.hooks.install`, are redirected to this module. Python attempts
-# such an import only if this module looks like a package, which requires `__path__`.
-__path__: list[str] = []

@@ -80,7 +80,3 @@ def break_command(
         View(Form(output), environment=environment),
         "lease-break",
     )
-
-
-# Earlier releases had a package here. Python looks for its modules only if `__path__` exists.
-__path__: list[str] = []

@@ -339,8 +339,3 @@ def reset_command(environments: tuple[str, ...], reason: str, author: "Identity 
         View(Form(output), environment=names[0] if len(names) == 1 else None),
         "state-reset",
     )
-
-
-# Import paths of earlier releases, such as `nyl.cli.state.init`, are redirected to this module. Python attempts such
-# an import only if this module looks like a package, which requires `__path__`.
-__path__: list[str] = []

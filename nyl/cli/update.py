@@ -181,8 +181,3 @@ def _source_locks_text(report: "Report") -> str:
         return "every pinned commit is at the head of its revision\n"
     rows = [(lock["place"], lock["owner"], lock["revision"], lock["old"], lock["new"]) for lock in moved]
     return table(("FILE", "OWNER", "REVISION", "OLD", "NEW"), rows)
-
-
-# In earlier releases, this was a package. `nyl._moved` keeps the import of `nyl.cli.update.source_locks` working, but
-# Python asks it for a submodule only if `__path__` exists.
-__path__: list[str] = []

@@ -98,9 +98,6 @@ class RefStore(Protocol):
     def fetch(self, *patterns: str) -> dict[str, str]:
         """Fetch the matching refs and return their object IDs by full name."""
 
-    def deepen(self, amount: str, *patterns: str) -> dict[str, str]:
-        """Fetch more history into a shallow clone. `amount` is `--deepen=<commits>` or `--unshallow`."""
-
     def fetch_depth(self, depth: int, *patterns: str) -> dict[str, str]:
         """Fetch at least the last `depth` commits of the matching refs. A full clone stays full."""
 

@@ -286,8 +286,3 @@ def _flatten(value: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]
             yield name, "true" if item else "false"
         elif isinstance(item, str | int):
             yield name, str(item)
-
-
-# Import paths of earlier releases, such as `nyl.project.secrets.files`, are redirected to this module. Python attempts
-# such an import only if this module looks like a package, which requires `__path__`.
-__path__: list[str] = []

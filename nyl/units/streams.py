@@ -403,8 +403,3 @@ def _open(path: Path) -> int:
         os.close(descriptor)
         raise OSError("it is not a regular file")
     return descriptor
-
-
-# Import paths of earlier releases, such as `nyl.units.streams.excerpts`, are redirected to this module. Python attempts
-# such an import only if this module looks like a package, which requires `__path__`.
-__path__: list[str] = []

@@ -2,8 +2,8 @@
 
     .venv/bin/python -m tests.compatibility.record_signatures 0.12.0
 
-Each line is a module with its functions, classes and methods, such as `nyl.a f(x,y?,*,z) C(x) C.m(self)`.
-A `?` marks a parameter with a default.
+Each line is a module with its functions, classes, methods and properties, such as
+`nyl.a f(x,y?,*,z) C(x) C.m(self) C.p`. A `?` marks a parameter with a default.
 """
 
 import importlib
@@ -14,6 +14,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from enum import Enum
+from functools import cached_property
 from pathlib import Path
 
 from scripts.versions import COMMITS
@@ -44,7 +45,7 @@ def parameters(function) -> str:
 
 
 def signatures(name: str, value) -> Iterator[str]:
-    """Yield the signature of a function, or of a class and its public methods."""
+    """Yield the signature of a function, or of a class and its public methods and properties."""
     if not inspect.isclass(value):
         yield name + parameters(value)
         return
@@ -57,11 +58,11 @@ def signatures(name: str, value) -> Iterator[str]:
         yield name
     fields = inspect.get_annotations(value)  # A field's default can be a function too.
     for method, member in vars(value).items():
-        if method in fields:
+        if method in fields or method.startswith("_"):
             continue
-        if not method.startswith("_") and (
-            inspect.isfunction(member) or isinstance(member, classmethod | staticmethod)
-        ):
+        if isinstance(member, property | cached_property):
+            yield f"{name}.{method}"
+        elif inspect.isfunction(member) or isinstance(member, classmethod | staticmethod):
             yield f"{name}.{method}{parameters(getattr(value, method))}"
 
 

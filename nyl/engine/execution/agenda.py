@@ -176,9 +176,6 @@ class Agenda(Protocol):
         this call, so return slow work in `Unblocked.deferred` instead of doing it here.
         """
 
-    def converges(self, name: str) -> bool:
-        """Return whether a ready unit is safe to run again after a crash. nyl itself does not call this."""
-
     def begin(self, name: str) -> Started:
         """Return a unit's start record and the function to call after the record is pushed."""
 

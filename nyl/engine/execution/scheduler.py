@@ -42,15 +42,9 @@ if TYPE_CHECKING:
     from concurrent.futures import Future
 
 _CANCEL_POLL_SECONDS = 0.2
-# Only `Lookahead.observe` uses these two.
-_MAX_WINDOW_FACTOR = 8
-_MANY_TURNS = 8
 # The wait for more results is this share of the last push's duration, up to this many seconds.
 _LINGER_SHARE = 0.5
 _MAX_LINGER = 0.1
-
-WITHDRAW_AFTER_SECONDS = 1.0
-"""Unused. `moved.json` exports it for code that was written for an earlier release."""
 
 
 class Evaluated(Struct, frozen=True):
@@ -60,37 +54,16 @@ class Evaluated(Struct, frozen=True):
     error: Exception | None = None
 
 
-class Lookahead:
-    """Decides how long to wait for more results, so that units that finish together share a push.
+class ResultBatching:
+    """Decides how long to wait for more results, so that units that finish together share a push."""
 
-    The scheduler uses only `pushed` and `linger`. `window`, `observe` and `close` remain for code that was written for
-    nyl 0.1.0. They compute how many starts could be recorded before their slots are free.
-    """
-
-    def __init__(self, slots: int) -> None:
-        self._slots = slots
-        self.window = slots
-        """The maximum number of unfinished units with a start record."""
-
+    def __init__(self) -> None:
         self.linger = 0.0
         """Seconds to wait for more results after the first."""
 
     def pushed(self, seconds: float) -> None:
         """Batch the results that arrive within a fraction of the last push's duration."""
         self.linger = min(seconds * _LINGER_SHARE, _MAX_LINGER)
-
-    def close(self) -> None:
-        """Shrink the window to the number of slots."""
-        self.window = self._slots
-
-    def observe(self, pending: int, waiting: int) -> None:
-        """Adjust the window before a push. `pending` units are unfinished; `waiting` units have no start record."""
-        if waiting <= self._slots * _MANY_TURNS:
-            self.close()
-        elif pending == 0:
-            self.window = min(self.window * 2, self._slots * _MAX_WINDOW_FACTOR)
-        elif pending > self._slots:
-            self.window = max(self._slots, self.window // 2)
 
 
 class Dispatcher:
@@ -296,7 +269,7 @@ class Scheduler:
         self._clock = clock
         self._listener = listener
         self._cancellation = cancellation
-        self._lookahead = Lookahead(concurrency)
+        self._batching = ResultBatching()
         self._revoked_start_records: set[str] = set()
         """The units whose start records the next push removes."""
         self._must_push = False
@@ -368,7 +341,7 @@ class Scheduler:
     def _collect(self, wave: _Wave) -> list[str]:
         """Record and return the finished units, waiting for one if there is nothing else to do."""
         has_work = self._must_push or self._can_dequeue(wave)
-        results = wave.dispatcher.ended(self._cancellation, wait=not has_work, linger=self._lookahead.linger)
+        results = wave.dispatcher.ended(self._cancellation, wait=not has_work, linger=self._batching.linger)
         for result in results:
             if isinstance(result, Ended):
                 self._record_result(result, wave.agenda)
@@ -534,7 +507,7 @@ class Scheduler:
         except NylError as error:
             self.outcome.interruption = self.outcome.interruption or error.about(environment=self.facts.environment)
             return False
-        self._lookahead.pushed(self._clock.monotonic() - before)
+        self._batching.pushed(self._clock.monotonic() - before)
         ledger.holds.update(holds)
         return True
 

@@ -41,7 +41,7 @@ from nyl.engine.execution.records import (
     with_secret_ranges,
 )
 from nyl.engine.prepare.recorded_units import RecordedUnit
-from nyl.engine.prepare.units import CheckedUnit, is_terraform, recovery_policy
+from nyl.engine.prepare.units import CheckedUnit, is_terraform
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolution, Resolver
 from nyl.engine.rules.attempts import start_record, with_teardown_copy, without_start
@@ -52,7 +52,7 @@ from nyl.engine.rules.permissions import Permission, allowed_change
 from nyl.engine.rules.readers import read_producers, with_state_changes
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit, Receipt, Work
-from nyl.units.driver import ReceiptFacts, RecoveryPolicy
+from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import Failed, InspectOutcome, NotApplied, Outcome, Succeeded, Uncertain, Unknown
 
 ReadRecorded = Callable[[Sequence[DesiredUnit]], Mapping[str, RecordedUnit | NylError]]
@@ -141,11 +141,6 @@ class Executions(Struct, frozen=True):
             elif decision.status is DecisionStatus.AWAITING_APPROVAL:
                 unblocked.stops = self.stops_at_waits
         return unblocked
-
-    def converges(self, name: str) -> bool:
-        """Return whether a ready unit is safe to run again after a crash."""
-        spec = self.resolver.resolutions[name].resolved_spec
-        return spec is not None and recovery_policy(self.units[name], spec) is RecoveryPolicy.CONVERGE
 
     def begin(self, name: str) -> Started:
         """Build a unit's start record, reserve its claims, and return the function that executes it."""
@@ -327,10 +322,6 @@ class Inspections(Struct):
     def advance(self, name: str) -> Unblocked:
         """Leave further inspections to `ready`, which may have to fetch their files."""
         return Unblocked()
-
-    def converges(self, name: str) -> bool:
-        """Return True, because an inspection has no effects."""
-        return True
 
     def begin(self, name: str) -> Started:
         """Return the inspection. Its start record is the unchanged document, so a crash leaves the unit uncertain."""

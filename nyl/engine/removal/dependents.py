@@ -25,7 +25,6 @@ from functools import cached_property
 
 from msgspec import Struct
 
-from nyl._moved import renamed
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.structs import replace
 from nyl.engine.model.references import Dependent
@@ -74,7 +73,6 @@ class ForeignDependents:
     The first query reads all states, without their leases, and later queries reuse them.
     """
 
-    @renamed(is_preview="is_dry_run")
     def __init__(
         self, states: States, environment: str, environments: Mapping[str, Environment], is_dry_run: bool = False
     ) -> None:
@@ -82,7 +80,6 @@ class ForeignDependents:
         self.environment = environment
         self.environments = environments
         self.is_dry_run = is_dry_run
-        self.is_preview = is_dry_run  # The name of `is_dry_run` in nyl 0.1.0. It is unrelated to `is_for_preview`.
 
     def __call__(self, unit: str) -> tuple[Dependent, ...]:
         """Return the unit's dependents in other environments.
@@ -383,10 +380,9 @@ def _references_to(
     state: StateSnapshot,
     environment: str,
     unit: str,
-    producer: StateSnapshot | None = None,
     *,
-    names: RecordedNames | None = None,
-    identify: Identify = lambda used: used,
+    names: RecordedNames | None,
+    identify: Identify,
 ) -> tuple[str, ...]:
     """Return the units in another environment's `state` that may use `unit` of `environment`.
 
@@ -394,9 +390,6 @@ def _references_to(
     or resources. `names` wraps the state of `dev`, which has that directory, those resources and the former names of
     `db`. Without `names`, only a dependency on the name `dev/db` counts.
     """
-    # `producer` is only for code written for nyl 0.1.0, which passes the state of `environment` instead of `names`.
-    if names is None and producer is not None:
-        names = RecordedNames(producer)
     directory: str | None = None
     resources: set[str] = set()
     if names is not None and unit in names.state.desired:

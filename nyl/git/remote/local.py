@@ -61,10 +61,6 @@ class EmbeddedRemote:
         """Return the matching refs. A pattern is a full ref name or contains one `*`."""
         return self.list(*patterns)
 
-    def deepen(self, amount: str, *patterns: str) -> dict[str, str]:
-        """Return the matching refs. There is no remote to fetch more history from."""
-        return self.list(*patterns)
-
     def fetch_depth(self, depth: int, *patterns: str) -> dict[str, str]:
         """Return the matching refs."""
         return self.fetch(*patterns)

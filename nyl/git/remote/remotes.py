@@ -163,10 +163,6 @@ class Remote:
         """
         return self._fetch(patterns, ())
 
-    def deepen(self, amount: str, *patterns: str) -> dict[str, str]:
-        """Fetch more history into a shallow clone. `amount` is `--deepen=<commits>` or `--unshallow`."""
-        return self._fetch(patterns, (amount,))
-
     def fetch_depth(self, depth: int, *patterns: str) -> dict[str, str]:
         """Fetch at least the last `depth` commits of the matching refs, keeping all local history.
 

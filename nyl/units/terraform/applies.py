@@ -38,7 +38,7 @@ from nyl.units.terraform.helm_releases import without_quoted_objects
 from nyl.units.terraform.options import lock_options
 from nyl.units.terraform.ownership import (
     claim_new_state,
-    recording_new_state,
+    claiming_new_state,
 )
 from nyl.units.terraform.plans import SavedPlan, with_document
 from nyl.units.terraform.rejected_state import (
@@ -276,7 +276,7 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
     # Print the outputs later: one may be a copy of a value that only the new state marks as sensitive.
     held_outputs = HeldOutput(workdir.context)
     started = time.monotonic()
-    with recording_new_state(workdir) as on_failure:
+    with claiming_new_state(workdir) as on_failure:
         messages = run_apply(workdir, plan, version, held_outputs)
         predicted = _predicted_lineage_and_serial(plan, messages, time.monotonic() - started)
         on_failure.pop_all()  # The apply succeeded, so `claim_new_state` is called below instead.

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.engine.execution.scheduler import Lookahead
+from nyl._released import Lookahead
 
 MANY = 1000
 

@@ -64,9 +64,6 @@ class Wire:
     def list(self, *patterns: str) -> dict[str, str]:
         return self._remote.list(*patterns)
 
-    def deepen(self, amount: str, *patterns: str) -> dict[str, str]:
-        return self._remote.deepen(amount, *patterns)
-
 
 @pytest.fixture
 def wire(alice: Runner) -> Wire:
