@@ -1,4 +1,11 @@
-"""A whole world on a temporary directory: a bare remote, a project cloned from it, and the installed nyl."""
+"""The fixture of most scenario tests: a project, its bare remote and a HOME, all in one temporary directory.
+
+    world = World(tmp_path).environment("dev").unit("db").initialise()
+    world.reconcile()
+    assert world.ran() == ["db"]
+
+Git and nyl are real. To save Python's start, a call normally forks a *warm* process that has already imported nyl.
+"""
 
 import json
 import os
@@ -20,23 +27,21 @@ from tests.support.worlds import declarations
 from tests.support.worlds.initial_state import begin, can_begin
 from tests.support.worlds.repositories import new_bare_repository, new_repository
 
-_EARLY = ("GIT_", "LANG", "LC_", "PYTHON")
-"""How variables begin that Python and the libraries may read while nyl is loaded."""
+_READ_DURING_IMPORTS = ("GIT_", "LANG", "LC_", "PYTHON")
+"""Prefixes of the variables that Python or a library may read during imports. A warm process would miss them."""
 
 _LOG = "${HOME%/*}/ran.log"
-"""The log as scripts find it, wherever their world is: every home is a directory of the world."""
+"""The path of `World.log` in a unit's script. It is derived from HOME, so it is also correct in a copy of the world."""
 
 Started: TypeAlias = "Running | subprocess.Popen[str]"
-"""A background call."""
+"""A nyl command that runs in the background."""
 
 
 class World:
-    """A project with a remote. Declarations are written fluently, then committed and pushed.
+    """A project with a remote. Methods that write files return the world, so that calls can be chained.
 
-    `folder` is the directory of nyl.toml in the repository. Commands that `unit` declares append their
-    name to a log outside the repository, so that `ran` reports what really ran and in which order.
-
-    `url` is that of the remote, its path where none is given. A world that is there already is opened.
+    `folder` is the directory of nyl.toml in the repository. `url` is the remote's URL, and defaults to its path.
+    If `tmp` already contains a world, that world is opened unchanged.
     """
 
     def __init__(
@@ -49,9 +54,9 @@ class World:
         self.log = tmp / "ran.log"
         self.project = self.root / folder
         if not self.root.exists():
-            self._lay(remote, object_format, url or str(self.origin))
+            self._create(remote, object_format, url or str(self.origin))
 
-    def _lay(self, remote: bool, object_format: str, url: str) -> None:
+    def _create(self, remote: bool, object_format: str, url: str) -> None:
         if remote:
             new_bare_repository(self.origin, object_format=object_format)
         new_repository(self.root, object_format=object_format, origin=url if remote else "")
@@ -61,7 +66,7 @@ class World:
     # Writing declarations
 
     def write(self, path: str, text: str | bytes, mode: int | None = None) -> "World":
-        """Writes a file of the project; scripts become executable."""
+        """Write a file in the project. A `.sh` file is executable unless `mode` is given."""
         target = self.project / path
         target.parent.mkdir(parents=True, exist_ok=True)
         target.write_bytes(text.encode() if isinstance(text, str) else text)
@@ -70,7 +75,7 @@ class World:
         return self
 
     def remove(self, path: str) -> "World":
-        """Deletes a file or directory of the project."""
+        """Delete a file or directory in the project."""
         target = self.project / path
         if target.is_dir() and not target.is_symlink():
             shutil.rmtree(target)
@@ -79,7 +84,7 @@ class World:
         return self
 
     def environment(self, name: str = "dev", labels: Mapping[str, str] | None = None, **spec: Any) -> "World":
-        """Declares an Environment."""
+        """Declare an Environment."""
         return self.write(f"environments/{name}.yaml", declarations.environment(name, labels, **spec))
 
     def unit(
@@ -92,11 +97,10 @@ class World:
         labels: Mapping[str, str] | None = None,
         **spec: Any,
     ) -> "World":
-        """Declares a Command with a script of its own.
+        """Declare a Command that runs `scripts/NAME.sh` with `arguments`.
 
-        The script, called with `arguments`, logs the unit's name, runs `script`, then writes the outputs `writes`,
-        which are declared with the types of their values unless `outputs` is given. String outputs may use shell
-        variables.
+        That script logs the unit's name for `ran`, runs `script`, and then writes `writes` as the unit's outputs.
+        A string output may use shell variables. Unless `outputs` is given, each output has the type of its value.
         """
         body = f'echo {name} >> "{_LOG}"\n{textwrap.dedent(script)}\n'
         if writes:
@@ -108,7 +112,7 @@ class World:
         return self.write(f"units/{name}.yaml", declarations.command(name, [f"./{path}", *arguments], labels, **spec))
 
     def pair(self) -> "World":
-        """The smallest project of interest: `dev` with a database and a migration that needs its host."""
+        """Declare `dev` with two units: `database`, and `migrate`, which reads its output `host`."""
         self.environment("dev", values={"size": "small"})
         self.unit("database", writes={"host": "db-$1"}, arguments=["{{ values.size }}"])
         return self.unit("migrate", values={"host": declarations.from_unit("database", "host")})
@@ -116,11 +120,11 @@ class World:
     # Git
 
     def git(self, *arguments: str | Path, cwd: Path | None = None, stdin: str | None = None, check: bool = True) -> str:
-        """Runs git in the project's repository, or in `cwd`."""
+        """Run Git in the project's repository, or in `cwd`."""
         return run_git(*arguments, cwd=cwd or self.root, environ=self.environ, stdin=stdin, check=check)
 
     def commit(self, message: str = "Change", *, push: bool = True, branch: str = "main") -> str:
-        """Commits everything, pushes it to `branch` of the remote, and gives the commit's id."""
+        """Commit all files, push to the remote's `branch`, and return the commit's ID."""
         self.git("add", "-A")
         self.git("commit", "-q", "--allow-empty", "-m", message)
         if push and self.origin.exists():
@@ -128,28 +132,28 @@ class World:
         return self.git("rev-parse", "HEAD", cwd=self.root)
 
     def clone(self, name: str, *options: str) -> Path:
-        """Another clone of the remote, next to the project."""
+        """Clone the remote into a directory next to the project, and return its path."""
         target = self.tmp / name
         self.git("clone", "-q", *options, f"file://{self.origin}", target, cwd=self.tmp)
         return target
 
     def refs(self) -> dict[str, str]:
-        """Every ref of the state repository, with its target."""
+        """Return the target of each ref in the remote, or in the project if it has no remote."""
         where = self.origin if self.origin.exists() else self.root
         lines = self.git("for-each-ref", "--format=%(refname) %(objectname)", cwd=where).splitlines()
         return dict(line.split(" ") for line in lines)
 
     def state_refs(self) -> dict[str, str]:
-        """The refs that nyl made, but for those that a clone only remembers things by."""
+        """Return the refs that nyl created, except for a clone's private ones."""
         private = ("refs/nyl-seen/", "refs/nyl-worktrees/")
         return {name: value for name, value in self.refs().items() if "nyl" in name and not name.startswith(private)}
 
     def state(self, ref: str = "observed", environment: str = "dev") -> str:
-        """The commit of a state ref."""
+        """Return the commit of an environment's `observed` or `desired` branch."""
         return self.refs()[f"refs/heads/nyl/{environment}/{ref}"]
 
     def stored(self, path: str, ref: str = "observed", environment: str = "dev") -> Any:
-        """A state document, parsed."""
+        """Return a parsed document from nyl's state."""
         where = self.origin if self.origin.exists() else self.root
         text = self.git("show", f"refs/heads/nyl/{environment}/{ref}:{path}", cwd=where)
         return yaml.safe_load(text)
@@ -163,7 +167,7 @@ class World:
         self.git("push", "-q", cwd=clone)
 
     def message(self, ref: str = "observed", environment: str = "dev") -> str:
-        """The message of a state ref's newest commit."""
+        """Return the message of a state branch's newest commit."""
         where = self.origin if self.origin.exists() else self.root
         return self.git("log", "-1", "--format=%B", f"refs/heads/nyl/{environment}/{ref}", cwd=where)
 
@@ -178,9 +182,10 @@ class World:
         timeout: float = 60.0,
         hurries: bool = False,
     ) -> Invocation:
-        """Calls nyl in the project; it must end with one of `exits` (None: with any). `hurries` skips its pauses.
+        """Run nyl in the project, and assert that its exit code is one of `exits`. None accepts any code.
 
-        With variables that may be read before nyl begins, the call is a process of its own, which cannot hurry.
+        `hurries` skips nyl's waits, such as those between retries. It has no effect if the call needs a new process,
+        because `NYL_EXE` is set or `environ` has a variable that is read during imports.
         """
         wanted = (exits,) if isinstance(exits, int) else exits
         where, variables = cwd or self.project, self.environ | dict(environ or {})
@@ -189,29 +194,29 @@ class World:
         return run_nyl(nyl_executable(), arguments, cwd=where, environ=variables, exits=wanted, timeout=timeout)
 
     def report(self, *arguments: str | Path, exits: int | Sequence[int] | None = 0, **options: Any) -> Invocation:
-        """Calls nyl with `-o json`."""
+        """Run nyl with `-o json`."""
         return self.nyl(*arguments, "-o", "json", exits=exits, **options)
 
     def reconcile(self, *arguments: str | Path, exits: int | Sequence[int] | None = 0, **options: Any) -> Invocation:
-        """Reconciles `dev`, or what the arguments select."""
+        """Reconcile the environments that the arguments select, or else `dev`."""
         return self.report("reconcile", *_selecting(arguments), exits=exits, **options)
 
     def plan(self, *arguments: str | Path, exits: int | Sequence[int] | None = (0, 2), **options: Any) -> Invocation:
-        """Plans `dev`, or what the arguments select."""
+        """Plan the environments that the arguments select, or else `dev`."""
         return self.report("plan", *_selecting(arguments), exits=exits, **options)
 
     def start(self, *arguments: str | Path, cwd: Path | None = None) -> Started:
-        """Starts nyl in the background, as `nyl` calls it."""
+        """Start nyl in the background, from the warm process if possible."""
         if not _can_be_warm({}):
             return self.start_installed(*arguments, cwd=cwd)
         return start_warm(arguments, cwd=cwd or self.project, environ=self.environ)
 
     def start_installed(self, *arguments: str | Path, cwd: Path | None = None) -> "subprocess.Popen[str]":
-        """Starts nyl in the background as its users do: in a separate process from start to finish."""
+        """Start the installed nyl in the background, in a new process."""
         return start_nyl(nyl_executable(), arguments, cwd=cwd or self.project, environ=self.environ)
 
     def initialise(self, *environments: str) -> "World":
-        """Commits what is there and initialises the state of these environments, `dev` by default."""
+        """Commit all files, and initialize the state of the given environments, or else of `dev`."""
         self.commit("Declare")
         for environment in environments or ("dev",):
             if _can_be_warm({}) and can_begin(self.project, self.origin, environment):
@@ -220,20 +225,20 @@ class World:
                 self.nyl("state", "init", "-e", environment)
         return self
 
-    # What ran
+    # The log of executions
 
     def ran(self) -> list[str]:
-        """Names of the units whose scripts ran since `forget`, in order."""
+        """Return the names of the units whose scripts have run since `forget`, in order."""
         return self.log.read_text().split() if self.log.exists() else []
 
     def forget(self) -> "World":
-        """Empties the log of what ran."""
+        """Empty the log that `ran` reads."""
         self.log.unlink(missing_ok=True)
         return self
 
 
 def _can_be_warm(environ: Mapping[str, str]) -> bool:
-    return "NYL_EXE" not in os.environ and not any(each.startswith(_EARLY) for each in environ)
+    return "NYL_EXE" not in os.environ and not any(each.startswith(_READ_DURING_IMPORTS) for each in environ)
 
 
 def _selecting(arguments: Sequence[str | Path]) -> list[str | Path]:
