@@ -12,7 +12,7 @@ The functions form four groups, in this order:
    * `with_followed_runs` is for producers whose resources the unit reads, as through a Terraform remote state. Only an
      execution that may have changed an output or replaced a resource runs the consumer again.
 3. Keys of earlier nyl versions, which `as_last_executed` and `differs_only_in_unused_files` accept, so that an upgrade
-   does not run a unit again.
+   does not run a unit again. `key_with_unused_files` computes such a key, so that an earlier approval stays valid.
 4. `changed_inputs`, which lists the differences for a report.
 """
 
@@ -56,7 +56,7 @@ def execution_key(driver: Driver, resolved_spec: Mapping[str, Any], inputs: Inpu
 
     A driver increases its *behavior version* to run all its units again. The *fingerprint* is the digest of what the
     unit's `fingerprint` command printed. A file is `unused` if the unit does not read it, as with the variable file of
-    another environment.
+    another environment, or the configuration of a nested root module.
 
     Commit IDs, provenance, and nyl and tool versions are excluded. The keys of `rerun` dependencies are included
     without their names, so that renaming a dependency does not change the key.
@@ -245,14 +245,21 @@ def as_last_executed(
     return earlier_spec if execution_key(driver, earlier_spec, inputs) == receipt.execution_key else resolved_spec
 
 
+def key_with_unused_files(
+    driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, was_hashed: Callable[[str], bool]
+) -> str:
+    """Return the key of an earlier nyl version, which also hashed the unused files whose paths `was_hashed` accepts."""
+    files = (structs.replace(file, unused=file.unused and not was_hashed(file.path)) for file in inputs.files)
+    return execution_key(driver, spec, structs.replace(inputs, files=tuple(files)))
+
+
 def differs_only_in_unused_files(
     driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt, recorded: DesiredUnit | None
 ) -> bool:
     """Return whether a receipt matches these inputs, except that an earlier nyl version hashed unused files too."""
     # If the unused files have not changed since, the old computation reproduces the receipt's key.
     unused = {(file.source, file.path) for file in inputs.files if file.unused}
-    every_file = tuple(structs.replace(file, unused=False) for file in inputs.files)
-    if unused and receipt.execution_key == execution_key(driver, spec, structs.replace(inputs, files=every_file)):
+    if unused and receipt.execution_key == key_with_unused_files(driver, spec, inputs, lambda _path: True):
         return True
 
     # Otherwise, hash the `recorded` document again without the unused files, and compare that with the present key.

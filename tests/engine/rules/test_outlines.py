@@ -81,6 +81,13 @@ def test_each_attribute_is_named_once_before_any_is_repeated():
     assert stop.differing_attributes == ("mail.time", "web.ami", "search.time")
 
 
+def test_the_outline_of_an_earlier_execution_key_approves():
+    permission = Permission(REVIEWED, (Consent("key", OUTLINE), Consent(digest=OUTLINE)))
+    with_new_key = replace(FRESH, outline="new")
+    assert check_change(with_new_key, permission)
+    assert check_change(replace(with_new_key, former_outline=FRESH.outline), permission) is None
+
+
 def test_a_plan_file_with_the_former_digest_applies():
     assert check_change(FRESH, Permission(Ceiling("former"))) is None
 

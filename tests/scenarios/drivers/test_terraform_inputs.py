@@ -1,6 +1,7 @@
 """Discovered Terraform inputs in validation, runs, drift checks and teardown."""
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -89,3 +90,37 @@ def test_backend_files_select_the_state_and_other_environments_files_are_not_inp
     assert [path.name for path in world.tmp.glob("*.tfstate")] == ["dev.tfstate"]
     world.write("app/prod.tfvars", "size = 2\n").commit()
     assert world.reconcile().verdicts() == {"app": "current"}
+
+
+def declare_root(world: World, name: str, path: str, **spec: Any) -> World:
+    world.write(f"{path}/main.tf", 'terraform {\n backend "local" {}\n}\n')
+    spec |= {"source": {"path": path}, "backend": {"path": str(world.tmp / f"{name}.tfstate")}}
+    return world.write(f"{name}.yaml", resource("units.gitops.nyl/v1", "OpenTofu", name, spec))
+
+
+def test_adding_editing_or_moving_a_nested_root_does_not_run_the_outer_root(world: World) -> None:
+    tools.tofu()
+    declare_root(world.environment(), "vpc", "vpc").initialise().reconcile()
+    only_nested = {"vpc": "current", "eks": "executed"}
+
+    declare_root(world, "eks", "vpc/eks").commit()
+    assert world.reconcile().verdicts() == only_nested
+    world.write("vpc/eks/outputs.tf", 'output "version" { value = 2 }\n').commit()
+    assert world.reconcile().verdicts() == only_nested
+    declare_root(world.remove("vpc/eks"), "eks", "vpc/cluster").commit()
+    assert world.reconcile().verdicts() == only_nested
+
+    world.write("vpc/cluster/rows.csv", "").commit()
+    assert world.reconcile().verdicts() == {"vpc": "executed", "eks": "executed"}
+
+
+@pytest.mark.long
+def test_with_prepare_a_negated_glob_leaves_out_only_other_environments_variables(world: World) -> None:
+    tools.tofu()
+    spec = {"prepare": "true", "files": ["app/**", "!app/*.tfvars"], "varFiles": ["app/dev.tfvars"]}
+    declare_root(world.environment(), "app", "app", **spec).write("app/dev.tfvars", "").initialise().reconcile()
+
+    world.write("app/prod.tfvars", "# edited\n").commit()
+    assert world.reconcile().verdicts() == {"app": "current"}
+    world.write("app/dev.tfvars", "# edited\n").commit()
+    assert world.reconcile().verdicts() == {"app": "executed"}

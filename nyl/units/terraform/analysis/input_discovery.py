@@ -2,18 +2,34 @@
 
 Only files that can affect the result are added, so a unit that declares all of its inputs keeps its execution key. An
 input that the execution key cannot cover produces a warning.
+
+Two kinds of files in the module's directory are left out of the key, as `unused`: other environments' variable and
+backend files, and the Terraform files of nested root modules. Both count if the configuration refers to them, or if the
+unit could read them unseen: it runs a program, has an unknown path, sets `files` or receives `TF_CLI_ARGS`.
 """
 
-from collections.abc import Mapping
+import posixpath
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from nyl.core.structs import replace
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import SUFFIXES, RootVariables, automatic_var_files, version_files
+from nyl.units.terraform.analysis.configuration import (
+    SUFFIXES,
+    UNKNOWN,
+    RootVariables,
+    automatic_var_files,
+    read_module,
+    version_files,
+)
 from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan, cached_scan
 
-__all__ = ["discover_inputs", "version_files"]
+__all__ = ["discover_inputs", "is_alternative_file", "version_files"]
+
+_ARGUMENT_SUFFIXES = (".tfvars", ".tfvars.json", ".tfbackend")
+"""The files for `-var-file` and `-backend-config`."""
+_ROOT_FILE_SUFFIXES = (*SUFFIXES, *_ARGUMENT_SUFFIXES, "/backend.hcl", "/.terraform.lock.hcl", "/README.md")
 
 
 def discover_inputs(
@@ -38,10 +54,11 @@ def discover_inputs(
     variables = RootVariables(spec, var_files)
     is_private = any(owner.content_id(file) == "" for owner, file in var_files)
     found = cached_scan(_scan, tree, request, RecordingVariables(variables, is_private))
-    alternatives = _alternative_files(spec, found.unused)
-    if "files" in spec or (alternatives and variables.has_extra_arguments):
-        alternatives = set()
-    return replace(found, unused=frozenset(alternatives - project.files))
+    if "files" in spec or (found.unused and variables.has_extra_arguments):
+        return replace(found, unused=frozenset())
+    alternatives = {path for path in found.unused if is_alternative_file(spec, path)}
+    unused = alternatives | _files_of_nested_roots(tree, root, program, found)
+    return replace(found, unused=frozenset(unused - project.files))
 
 
 def _scan(tree: SourceTree, request: RootScan, variables: RecordingVariables) -> DiscoveredInputs:
@@ -51,13 +68,39 @@ def _scan(tree: SourceTree, request: RootScan, variables: RecordingVariables) ->
     return scan_root(tree, request, variables)
 
 
-def _alternative_files(spec: Mapping[str, Any], paths: frozenset[str]) -> set[str]:
-    """Return the variable and backend files among `paths`, if the unit selects its own with the spec."""
+def is_alternative_file(spec: Mapping[str, Any], path: str) -> bool:
+    """Return whether a path is a variable or backend file, and the unit selects its own with the spec."""
     if not (spec.get("varFiles") or spec.get("backendFiles")):
+        return False
+    uses_hcl = any(file.endswith(".hcl") for file in spec.get("backendFiles", ()))
+    suffixes = (*_ARGUMENT_SUFFIXES, *([".hcl"] if uses_hcl else []))
+    return path.endswith(suffixes)
+
+
+def _files_of_nested_roots(tree: SourceTree, root: str, program: str, found: DiscoveredInputs) -> set[str]:
+    """Return the unread files that define another root module, such as `vpc/eks/main.tf` for the root `vpc`.
+
+    A subdirectory is a root module if it has a backend. Other units' declarations are not consulted, so that they
+    cannot change this unit's key. Data files, such as `vpc/eks/policy.json`, are never returned, because a remote
+    module or a provider could read them through `path.root`.
+    """
+    root_prefix = posixpath.join(root, "")
+    # A symlink can add files from outside the root's directory.
+    subdirectories = (each for each in _module_directories(found.unused) - {root} if each.startswith(root_prefix))
+    nested_roots = tuple(f"{each}/" for each in subdirectories if read_module(tree, each, program).backend)
+    if not nested_roots or _has_computed_source(tree, program, found.required):
         return set()
-    uses_hcl = any(path.endswith(".hcl") for path in spec.get("backendFiles", ()))
-    suffixes = (".tfvars", ".tfvars.json", ".tfbackend", *([".hcl"] if uses_hcl else []))
-    return {path for path in paths if path.endswith(suffixes)}
+    return {path for path in found.unused if path.startswith(nested_roots) and path.endswith(_ROOT_FILE_SUFFIXES)}
+
+
+def _has_computed_source(tree: SourceTree, program: str, read_files: Iterable[str]) -> bool:
+    """Return whether a module call could lead anywhere, as with `source = "${abspath(path.module)}/eks/parts"`."""
+    modules = (read_module(tree, directory, program) for directory in _module_directories(read_files))
+    return any(call.settings.get("source") is UNKNOWN for module in modules for call in module.calls.values())
+
+
+def _module_directories(paths: Iterable[str]) -> set[str]:
+    return {posixpath.dirname(path) for path in paths if path.endswith(SUFFIXES)}
 
 
 def _data_files(source: DeclaredSource) -> frozenset[str]:
