@@ -34,6 +34,8 @@ def test_the_tree_contains_other_units_outputs_and_records_its_owner(world: Publ
     tree = world.artifact()
     assert (tree["kind"], tree["branch"], tree["commit"]) == ("PublishedTree", "deploy", world.head())
     assert tree["indexDigest"].startswith("sha256:")
+    [listed] = world.report("get", "artifacts").json["details"]["artifacts"]
+    assert (listed["digest"], listed["reference"]) == (world.receipt()["receipt"]["artifacts"]["tree"], None)
 
 
 def test_nothing_is_done_again_until_something_that_the_tree_is_made_of_changes(world: PublicationWorld) -> None:
