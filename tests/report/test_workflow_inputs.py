@@ -67,6 +67,21 @@ def test_another_commit_is_deployed_with_an_operation() -> None:
     assert hint(line, "nyl-operate", "operation environment reason") == str(line)
 
 
+def test_a_hotfix_is_deployed_to_an_earlier_stage_with_an_operation() -> None:
+    advice = Diagnostic(Code.PROMOTION_KEPT, "", Sentence(command("reconcile", "dev", source="abc")))
+    report = Report(ReportKind.RECONCILE, (EnvironmentReport("prod", hotfix="abc", diagnostics=(advice,)),))
+    context = MarkdownContext(
+        full_report="https://example.com/run",
+        workflows={"nyl-operate": "https://example.com/nyl-operate.yml"},
+        operations=frozenset({"deploy"}),
+        chosen_revisions={"prod": "abc"},
+    )
+    [shown] = for_workflows(report, context).all_diagnostics
+    assert shown.fix == (
+        "the `nyl-operate` workflow with `operation: deploy`, `environment: dev`, `revision: abc`, `reason: <text>`"
+    )
+
+
 def test_a_rollback_continues_as_a_rollback_even_without_a_form() -> None:
     line = command("reconcile", "prod", allow_incomplete=True, plan="/tmp/report.json")
     report = Report(ReportKind.RECONCILE, diagnostics=(Diagnostic(Code.USAGE, "", Sentence(line, " or ", RERUN_JOBS)),))

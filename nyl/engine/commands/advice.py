@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
+from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.sentences import command
 from nyl.core.structs import replace
@@ -27,9 +28,12 @@ class SafeAdvice(Struct):
 
     def diagnostics(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
         """Correct the fix of each diagnostic."""
-        return tuple(replace(each, fix=self._fix(each.fix)) for each in diagnostics)
+        return tuple(replace(each, fix=self._fix(each)) for each in diagnostics)
 
-    def _fix(self, fix: str) -> str:
+    def _fix(self, diagnostic: Diagnostic) -> str:
+        fix = diagnostic.fix
+        if diagnostic.code is Code.PROMOTION_KEPT:
+            return fix  # It promotes the commit of --source before each reconcile, which therefore keeps that commit.
         for name in sorted(self.workspace.overridden_states):
             if source_deployments(fix, name) and (version := self._version(name)):
                 fix = version.safe_fix(fix)

@@ -123,6 +123,8 @@ class WorkflowChooser:
         ends_pause = line.resumes
         if ends_pause and approve_url(self.context):
             return self._approve(line)
+        if self._deploys_to_another_stage(line, options):
+            return self._operate_with_revision("deploy", line.values("source")[0], line)
         # `_by_options` may choose a workflow that deploys the branch's tip, which would undo a rollback or hotfix.
         if self._selects_kept_commit(line):  # The rollback or hotfix is already deployed.
             return self._preserving_kept_commit(line, options - {"source"})
@@ -156,6 +158,13 @@ class WorkflowChooser:
         if line.has("allow-teardown") or line.has("allow-teardown-of"):
             return self._describe_workflow(url, environment=line.environment, teardown="true")
         return self._describe_workflow(url, environment=line.environment)
+
+    def _deploys_to_another_stage(self, line: CommandLine, options: set[str]) -> bool:
+        """Return whether a `deploy` or `rollback` suggests --source for another environment, as to build a hotfix."""
+        chosen = self.context.chosen_revisions
+        if not chosen or line.environment in chosen:
+            return False
+        return line.name == "reconcile" and options == {"source"} and "deploy" in self.context.operations
 
     def _selects_kept_commit(self, line: CommandLine) -> bool:
         """Return whether the command's --source is the kept commit, in full or abbreviated."""
