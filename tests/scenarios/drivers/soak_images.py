@@ -158,7 +158,9 @@ def test_latest_stops_neither_a_rollback_nor_the_fix(shop: Shop, engine: DockerE
 
 def test_the_guides_copy_keeps_the_digest_and_rolls_back(shop: Shop) -> None:
     other = started(shop.tmp / "other-registry")
-    recipe = code_block(GUIDE, "apiVersion").replace("prod.example.com", other.address)
+    recipe = code_block(GUIDE, "apiVersion: units.gitops.nyl/v1\nkind: Command\nmetadata: {name: copy}").replace(
+        "prod.example.com", other.address
+    )
     shop.write("units/copy.yaml", recipe.replace("{name: copy}", "{name: copy, labels: {role: copy}}"))
     values = {"image": {"select": {"unit": "web", "artifact": "image", "pointer": "/reference"}}}
     path = {"from": {"environment": "dev"}, "to": {"environment": "prod"}, "values": values}

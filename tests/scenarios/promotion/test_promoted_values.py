@@ -6,10 +6,11 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.support.manual import ROOT
 from tests.support.worlds import pipeline
 from tests.support.worlds.copies import copied
 from tests.support.worlds.pipeline import PATH, promote
-from tests.support.worlds.publications import PublicationWorld
+from tests.support.worlds.publications import IMAGE, PublicationWorld
 from tests.support.worlds.world import World
 
 STAGING = ("-e", "staging")
@@ -101,6 +102,17 @@ def test_a_release_input_receives_a_promoted_value_of_its_type(tmp_path: Path) -
     world.nyl("validate")
     world.reconcile(*STAGING)
     assert "app-v2" in world.published()
+
+
+@pytest.mark.long
+def test_a_release_input_is_selected_with_the_manuals_pointer(tmp_path: Path) -> None:
+    pointer = "/releases/shop~1web/image"
+    assert f"`{pointer}`" in (ROOT / "docs/guide/promotion.md").read_text("utf-8")
+    world = PublicationWorld(tmp_path).environment("staging", unitSelector={"matchLabels": LABELS})
+    selector = {"unit": "kubernetes", "input": pointer.replace("shop", "platform")}
+    pipeline.declare_path(world, values={"image": {"select": selector}}).initialise("dev", "staging").reconcile()
+    promote(world)
+    assert pipeline.record(world)["values"]["image"]["value"] == IMAGE
 
 
 def test_a_literal_key_that_an_earlier_version_stored_reaches_the_teardown(world: World) -> None:
