@@ -65,3 +65,17 @@ def test_an_output_that_only_the_followed_branch_marks_is_masked(world):
     write_root(world, "dev/db", extra=OUTPUTS % "true").commit()
     world.git("reset", "--hard", "HEAD^")
     assert_masked_after_rotation(world, "dev/db")
+
+
+def test_a_key_from_a_runner_variable_is_not_stored_with_the_drift(world):
+    world.environ["PATH"] = os.pathsep.join([str(tools.tofu().parent), world.environ["PATH"]])
+    module = 'variable "user" {}\nresource "terraform_data" "users" { for_each = toset([var.user]) }\n'
+    declare_root(environments(world, "dev"), "dev/app", extra=module, env={"optional": ["TF_VAR_*"]}).initialise()
+    world.reconcile(environ={"TF_VAR_user": "canary-user"})
+    state = state_path(world, "dev/app")
+    state.write_text(state.read_text().replace("canary-user", "manual"))
+
+    detail = world.report("verify", "-e", "dev", environ={"TF_VAR_user": "canary-user"}, exits=3).unit("app")["detail"]
+
+    assert not [text for text in written(world.origin) if b"canary" in text]
+    assert all(f'terraform_data.users["{key}"]' in detail for key in ("***", "manual"))
