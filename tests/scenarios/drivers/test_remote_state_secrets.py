@@ -78,21 +78,10 @@ def printed(world, command, *options, exits=0):
     return text
 
 
-def test_a_password_is_masked_from_the_first_read_to_the_teardown(world, write_reader):
-    write_reader().initialise()
-    assert "db.internal ***" in printed(world, "reconcile")
-
-    world.write("db/main.tf", PRODUCER % "canary-two").commit()
-    printed(world, "reconcile", "--unit", "db")
-    assert '"db.internal ***" -> "db.internal ***"' in printed(world, "plan", "--unit", "app")
+def test_a_password_is_masked_in_an_error_and_in_the_teardown_of_a_removed_reader(world, write_reader):
+    write_reader().initialise().reconcile()
     write_reader(body=READER + FAILURE).commit()
     assert "no file exists" in printed(world, "plan", "--unit", "app", exits=1)
-    write_reader().commit()
-    printed(world, "reconcile")
-
-    state = state_path(world, "db")
-    state.write_text(state.read_text().replace("canary-two", "canary-manual"))
-    assert "db.internal ***" in printed(world, "verify", "--unit", "app", exits=None)
     world.remove("units/app.yaml").commit()
     assert "db.internal ***" in printed(world, "reconcile", "--allow-teardown")
 

@@ -150,7 +150,7 @@ def test_no_command_reveals_a_secret(world: World, server: StateServer) -> None:
     search.run("reconcile", "", [*told("command", "prepare"), *MODULES])
 
     world.write("version", "v2").commit()
-    search.run("plan", "--preview", [*told("plan", "prepare"), *MODULES], exits=2)
+    search.run("plan", "--preview", [*told("plan", "prepare"), *MODULES, 'key     = "***"'], exits=2)
     search.run("reconcile", "", [*told("command", "prepare"), *MODULES])
     search.run("rollback", "--yes", [*told("command", "prepare"), *MODULES])
 

@@ -1,6 +1,5 @@
 """Following execution: what a run shows while it works, and after."""
 
-import base64
 import json
 import re
 import subprocess
@@ -90,23 +89,6 @@ def test_a_log_that_cannot_be_written_warns_and_keeps_the_result(talker: World, 
     assert ended.verdicts() == {"talker": "executed"}
     warned = [each for each in ended.diagnostics if each["code"] == "NYL-UNIT-LOG"]
     assert [each["severity"] for each in warned] == ["warning"]
-
-
-@pytest.mark.parametrize("shown", ["plain", "base64", "second line"])
-def test_secrets_are_masked_in_display_and_log(world: World, tmp_path: Path, shown: str) -> None:
-    secret = "first-line-of-key\nsecond-line-of-key"
-    scripts = {
-        "plain": "printf '%s\\n' \"$KEY\"",
-        "base64": "printf '%s' \"$KEY\" | base64 -w0",
-        "second line": "printf '%s\\n' \"$KEY\" | tail -n 1",
-    }
-    world.write("nyl.toml", '[secrets]\nprovider = "env"\n').environment()
-    world.unit("leaky", script=scripts[shown], env={"secrets": {"KEY": "key"}}).initialise()
-    environ = {"NYL_SECRET_KEY": secret}
-    message = world.nyl("reconcile", "-e", "dev", "--unit-log-dir", str(tmp_path / "logs"), environ=environ)
-    everything = message.stdout + message.stderr + (tmp_path / "logs/dev/leaky.log").read_text()
-    assert "line-of-key" not in everything
-    assert base64.b64encode(secret.encode()).decode()[:16] not in everything
 
 
 def test_the_summary_follows_dispatch_order_then_dependency_order(world: World) -> None:

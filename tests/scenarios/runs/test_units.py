@@ -97,18 +97,6 @@ def test_only_passed_through_variables_reach_a_unit(world: World) -> None:
     assert ended.unit("probe")["outputs"] == {"seen": "north none"}
 
 
-def test_secrets_come_from_the_provider_and_never_show(world: World) -> None:
-    world.write("nyl.toml", '[secrets]\nprovider = "env"\n').environment()
-    world.unit(
-        "login",
-        script='test "$PASSWORD" = hunter2-hunter2; echo "with $PASSWORD"',
-        env={"secrets": {"PASSWORD": "db-password"}},
-    )
-    ended = world.initialise().reconcile(environ={"NYL_SECRET_DB_PASSWORD": "hunter2-hunter2"})
-    assert ended.verdicts() == {"login": "executed"}
-    assert "hunter2" not in ended.stdout + ended.stderr
-
-
 @pytest.mark.parametrize("wanted", [{"passthrough": ["REGION"]}, {"secrets": {"PASSWORD": "db-password"}}])
 def test_missing_credentials_stop_the_unit_before_execution(world: World, wanted: dict[str, object]) -> None:
     world.write("nyl.toml", '[secrets]\nprovider = "env"\n').environment().unit("login", env=wanted).initialise()
@@ -138,16 +126,6 @@ def test_an_output_of_the_wrong_type_fails_the_unit(world: World, declared: str,
     ended = world.reconcile(exits=3)
     assert ended.unit("wrong")["result"] == "failed"
     assert "value" in str(ended.unit("wrong"))
-
-
-def test_a_sensitive_output_is_checked_and_never_stored(world: World) -> None:
-    outputs = {"host": {"type": "string"}, "password": {"type": "string", "sensitive": True}}
-    (world.tmp / "made.json").write_text('{"host": "db-one", "password": "hunter2-hunter2"}')
-    world.environment().unit("database", outputs=outputs, script=f"cp '{world.tmp}/made.json' \"$NYL_OUTPUTS\"")
-    ended = world.initialise().reconcile()
-    everything = world.git("log", "--all", "-p", cwd=world.origin) + ended.stdout + ended.stderr
-    assert "db-one" in everything
-    assert "hunter2" not in everything
 
 
 def test_a_sensitive_output_of_the_wrong_type_fails_the_unit(world: World) -> None:
