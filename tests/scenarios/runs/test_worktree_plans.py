@@ -110,6 +110,20 @@ def test_a_failed_plan_suggests_planning_the_working_tree_again(world: World) ->
     assert "`nyl plan -e dev --worktree`" in failure["fix"]
 
 
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_a_report_suggests_deploying_the_snapshot_only_where_that_is_allowed(world: World, is_allowed: bool) -> None:
+    world.unit("app", script="exit 1").commit()
+    world.reconcile(exits=3)
+    report = world.tmp / "plan.md"
+
+    plan = world.environment(allowUnprotectedSource=is_allowed).plan("--worktree", "--report", f"markdown:{report}")
+
+    [retry] = (each["fix"] for each in plan.diagnostics if each.get("unit") == "app")
+    assert "nyl reconcile" in retry
+    assert ("--worktree" in retry) is is_allowed
+    assert ("nyl reconcile -e dev --worktree \\" in report.read_text()) is is_allowed
+
+
 def test_a_plain_plan_suggests_worktree_without_the_setting(world: World) -> None:
     [notice] = world.plan().diagnostics
 
