@@ -129,6 +129,16 @@ def own_comments(github: GitHub, target: CommentTarget) -> "list[IssueComment]":
     return _Thread(github, target, "").account_comments()
 
 
+def existing_comment(github: GitHub, target: CommentTarget, key: str) -> "IssueComment | None":
+    """Return the comment that `upsert` would replace. Raises NYL-COMMENT-DUPLICATE or client errors."""
+    return _Thread(github, target, key).existing
+
+
+def text_limit(key: str) -> int:
+    """Return the bytes that a comment has after its marker. Raises NYL-COMMENT-INVALID."""
+    return BODY_LIMIT - len(f"{marker(key)}\n")
+
+
 def is_open(github: GitHub, target: CommentTarget) -> bool:
     """Return whether the pull request is open. Raises client errors."""
     asked = Asked(f"read pull request {target.repository}#{target.number}", "pull-requests: read")

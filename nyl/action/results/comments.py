@@ -23,8 +23,9 @@ from nyl.core.streams import write_out
 from nyl.core.structs import replace
 from nyl.core.system import Surroundings
 from nyl.core.text import enumerated
+from nyl.engine.rules.comment_approvals import Objection
 from nyl.github.actions import workflow_command
-from nyl.github.comments import BODY_LIMIT, marker
+from nyl.github.comments import text_limit
 from nyl.report.documents import Document
 from nyl.report.markdown.budget import SUMMARY_LIMIT, joined, linked
 from nyl.report.markdown.escape import clipped, code
@@ -40,6 +41,8 @@ from nyl.report.markdown.workflow_approvals import (
 )
 
 _MAX_OMISSION_NOTE_LENGTH = 2_000
+_MAX_OBJECTIONS = 3
+"""The most reasons in a comment, and the most units in each. The job's log has all of them."""
 
 
 def step_comment(step: StepReport, number: int) -> str:
@@ -60,8 +63,7 @@ def step_comment(step: StepReport, number: int) -> str:
 
 def comment_limit(inputs: ActionInputs, process: Surroundings) -> int:
     """Return the space that a comment has after the hidden first line that identifies it."""
-    marker_line = marker(step_key(inputs, process.environ)) + "\n"
-    return BODY_LIMIT - len(marker_line)
+    return text_limit(step_key(inputs, process.environ))
 
 
 def bare_summary(inputs: ActionInputs, exit: Exit) -> str:
@@ -114,6 +116,34 @@ def waiting_repairs_note(units: Sequence[str]) -> str:
         f"> [!NOTE]\n> **This commit is deployed.** Only the repair of drift in {names} is waiting, "
         "which does not stop the run."
     )
+
+
+def with_objections(inputs: ActionInputs, step: StepReport, document: Document) -> StepReport:
+    """Explain why the merged pull requests did not approve the units that wait."""
+    if not inputs.objections:
+        return step
+    sections = document["environments"].values()
+    waiting = {unit.name for section in sections for unit in waiting_units(section["units"], planned={})}
+    alert = objections_alert([(unit, number, why) for unit, number, why in inputs.objections if unit in waiting])
+    return with_alert(step, alert) if alert else step
+
+
+def objections_alert(objections: Sequence[tuple[str, int, str]]) -> str:
+    """Return an alert with a sentence per pull request and reason, or ''. See `ActionInputs.objections`."""
+    units_by_reason: dict[tuple[int, str], list[str]] = {}
+    for unit, number, why in objections:
+        units_by_reason.setdefault((number, why), []).append(code(unit))
+    if not units_by_reason:
+        return ""
+    # Each later merge lists a waiting loss as pending. Those reasons must not displace the one that began the wait.
+    reasons = sorted(units_by_reason, key=lambda reason: reason[1] in (Objection.ON_BASE, Objection.PENDING))
+    lines = []
+    for number, why in reasons[:_MAX_OBJECTIONS]:
+        units = enumerated(units_by_reason[number, why], _MAX_OBJECTIONS)
+        lines.append(f"> The plan comment of #{number} does not count for {units}: {why}.")
+    if len(reasons) > _MAX_OBJECTIONS:
+        lines.append("> The job's log has the other reasons.")
+    return "> [!NOTE]\n" + "\n>\n".join(lines)
 
 
 def with_alert(step: StepReport, alert: str) -> StepReport:

@@ -55,7 +55,19 @@ class Hosting:
         base, head = self.world.git("rev-parse", "HEAD"), self.world.commit(push=False)
         request = Pull(len(self.api.pulls) + 1, head, merge_sha=head)
         self.api.pulls.append(request)
-        self.world.git("push", "origin", f"{head}:refs/pull/{request.number}/merge")
+        return self._plan(request, base, into, fork)
+
+    def amend(self) -> bool:
+        """Replace the newest pull request's commit, as a rebase does, and plan it. Return whether the run passed."""
+        request = self.api.pulls[-1]
+        self.world.git("reset", "--soft", "HEAD^")
+        base = self.world.git("rev-parse", "HEAD")
+        request.head_sha = request.merge_sha = self.world.commit(f"Amend {request.head_sha}", push=False)
+        return self._plan(request, base, "main", None)
+
+    def _plan(self, request: Pull, base: str, into: str, fork: str | None) -> bool:
+        head = request.head_sha
+        self.world.git("push", "origin", f"+{head}:refs/pull/{request.number}/merge")
         event = pull_request(head, head=head, base=base, number=request.number, into=into, fork=fork)
         return self.finish(self._workflow_run(event).trigger("nyl-plan", "pull_request", into))
 
