@@ -11,7 +11,7 @@ from scripts.soaking.options import positive
 from scripts.soaking.workers import play_all
 from tests.scenarios.routine.cases import select
 from tests.scenarios.routine.merges import play
-from tests.scenarios.routine.verdicts import Verdict
+from tests.scenarios.routine.verdicts import Verdict, asks_for_review
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -40,6 +40,7 @@ def _print_totals(verdicts: Sequence[Verdict]) -> None:
     rows = {
         "merged": verdicts,
         "deployed": [each for each in verdicts if each.is_deployed],
+        "needed a review": [each for each in verdicts if asks_for_review(each.plan)],
         "announced stop": [each for each in verdicts if not each.is_deployed and each.is_announced],
         "unannounced stop": [each for each in verdicts if not each.is_deployed and not each.is_announced],
         "false destruction": [each for each in verdicts if each.false_destructions],

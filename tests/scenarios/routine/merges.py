@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.scenarios.routine.cases import Case, Change
 from tests.scenarios.routine.production import read_production
 from tests.scenarios.routine.project import Project
-from tests.scenarios.routine.verdicts import Verdict
+from tests.scenarios.routine.verdicts import Verdict, asks_for_review
 from tests.scenarios.team.texts import visible
 from tests.support.actions import events
 from tests.support.actions.workflows import WorkflowRun
@@ -72,6 +72,7 @@ class _PullRequests:
     def open(self, change: Change) -> Pull:
         base = self._project.tip
         pull = Pull(len(self._api.pulls) + 1, head_sha=self._project.commit(change))
+        pull.enable_auto_merge(seconds_ago=1)
         self._api.pulls.append(pull)
         sha = self._project.merge(base, pull.head_sha, "Merge", squash=False)
         self._project.world.git("push", "origin", f"{sha}:refs/pull/{pull.number}/merge")
@@ -80,9 +81,11 @@ class _PullRequests:
         return pull
 
     def merge(self, pull: Pull, change: Change) -> Verdict:
-        """Squash a pull request without updating its plan, and wait for its deployment."""
+        """Let auto-merge squash a pull request without updating its plan, and wait for its deployment."""
         before = read_production(self._project)
         plan = self._comments(pull)
+        if asks_for_review(plan):
+            pull.approve()
         base = self._project.tip
         sha = self._project.merge(base, pull.head_sha, f"{change.name} (#{pull.number})", squash=True)
         assert sha, f"{change.name} has a merge conflict"

@@ -61,6 +61,7 @@ def test_an_intended_effect_or_a_known_stop_holds(verdict):
         (Verdict(RESIZE, SMALL, REPLACED, plan=REPLACEMENT), "unintended destruction: disk.main"),
         (Verdict(DELETE, SMALL, {}), "unseen destruction: disk.main"),
         (Verdict(Change("docs"), SMALL, LARGE), "production changed"),
+        (Verdict(RESIZE, SMALL, LARGE, plan="approve it or enable auto-merge"), "needs a review, but destroys nothing"),
     ],
 )
 def test_the_violation_is_reported(verdict, violation):

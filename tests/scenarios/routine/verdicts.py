@@ -66,6 +66,8 @@ class Verdict:
             yield f"unintended destruction: {address}"
         for address in sorted(self._destroyed - _destructions(self.plan) - self.inherited):
             yield f"unseen destruction: {address}"
+        if asks_for_review(self.plan) and not self.change.destroys:
+            yield "needs a review, but destroys nothing"
         has_effect = self.change.gains or self.change.loses or self.change.destroys
         if not has_effect and self.after != self.before:
             yield "production changed"
@@ -86,6 +88,11 @@ class Verdict:
             if _contains(self.after, address, text) or not _contains(self.before, address, text):
                 outdated.add(address)
         return outdated
+
+
+def asks_for_review(plan: str) -> bool:
+    """Return whether a plan comment says that an earlier auto-merge is not enough."""
+    return "approve it or enable auto-merge" in plan
 
 
 def _contains(resources: Resources, address: str, text: str) -> bool:

@@ -47,8 +47,8 @@ def _random_step(team: Team, random: Random, *, wants_rollback: bool) -> str:
     urgency = 10 if is_urgent or wants_hotfix else 1
     options = [
         (True, {f"ship:{change}": 5, f"push:{change}": 3, f"bot:{change}": 1.5}),
-        (True, {f"open:{change}": 1, f"queue:{change}": 1}),
-        (team.open_pull(), {"merge": 3, f"update:{change}": 1}),
+        (True, {f"open:{change}": 1, f"queue:{change}": 1, f"auto:{change}": 1.5}),
+        (team.open_pull(), {"merge": 3, "enable": 2, f"update:{change}": 1}),
         (team.runs.having(State.QUEUED), {"start": 3}),
         (waiting, {"approve": 6 * urgency, "reject": 2}),
         (len(waiting) > 1, {"approve:oldest": 3}),

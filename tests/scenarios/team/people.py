@@ -1,6 +1,7 @@
 """What people do on GitHub in any project. The step `ship:release` calls `People.ship("release")`."""
 
 import itertools
+import time
 
 from tests.scenarios.team import texts
 from tests.scenarios.team.checks import Checker
@@ -25,6 +26,8 @@ class People:
         self._numbers = itertools.count(1)
         self._subjects: dict[str, str] = {}
         self._plans: dict[int, Run] = {}
+        self._read_before_auto_merge: dict[int, set[str]] = {}
+        """By pull request, the destructions that its comment has announced ever since auto-merge was enabled."""
 
     def take(self, step: str) -> None:
         method, *arguments = step.split(":", 1)
@@ -32,10 +35,19 @@ class People:
 
     # Steps
 
-    def open(self, change: str) -> None:
+    def open(self, change: str, *, with_auto_merge: bool = False) -> None:
         pull = Pull(len(self._api.pulls) + 1, head_sha=self.project.tip.sha)
         self._api.pulls.append(pull)
+        if with_auto_merge:
+            self.enable()
         self.update(change)
+
+    def enable(self) -> None:
+        """Read the newest open pull request's comment, and enable auto-merge. The step `merge` is then GitHub's."""
+        if pull := self.open_pull():
+            self._read_before_auto_merge[pull.number] = texts.announced(self._comment(pull))
+            pull.enable_auto_merge()
+            time.sleep(1)  # GitHub's times have no fractions of a second, and the next plan must be later.
 
     def update(self, change: str) -> None:
         """Add a commit to the newest open pull request."""
@@ -57,11 +69,16 @@ class People:
         if by_bot:
             pull.author = pull.merged_by = "renovate[bot]"
         self.project.push(sha, subject)
-        self.oracle.merged(self.project.tip, self._comment(pull), by_bot=by_bot)
+        self.oracle.merged(self.project.tip, self._consented_text(pull), by_bot=by_bot)
         self._deploy_tip(is_queued=is_queued)
 
     def ship(self, change: str) -> None:
         self.open(change)
+        self.merge()
+
+    def auto(self, change: str) -> None:
+        """Enable auto-merge before the plan is posted."""
+        self.open(change, with_auto_merge=True)
         self.merge()
 
     def bot(self, change: str) -> None:
@@ -124,6 +141,14 @@ class People:
         self._plans[pull.number] = Run("nyl-plan", event, commit)
         self.runs.start(self._plans[pull.number])
         self.oracle.planned(commit, self._comment(pull))
+        if pull.has_auto_merge:
+            self._read_before_auto_merge[pull.number] &= texts.announced(self._comment(pull))
+
+    def _consented_text(self, pull: Pull) -> str:
+        """Return the comment without the volumes that it first named after auto-merge was enabled."""
+        if pull.has_auto_merge:
+            return texts.without_volumes(self._comment(pull), kept=self._read_before_auto_merge[pull.number])
+        return self._comment(pull)
 
     def _deploy_tip(self, *, is_queued: bool) -> None:
         tip = self.project.tip

@@ -11,13 +11,13 @@ from tests.scenarios.team.scheduler import Log, Run, State
 from tests.support.actions import events
 from tests.support.servers.github_server import GitHubServer
 
-_COMMITTING = ("open", "update", "ship", "bot", "queue", "push")
+_COMMITTING = ("open", "update", "ship", "auto", "bot", "queue", "push")
 STEPS = frozenset(
     {
         *(f"{step}:{change}" for step in _COMMITTING for change in (*CHANGES, "revert", "backport")),
         *(f"{step}:{environment}" for step in ("rollback", "undo", "drift", "reapply") for environment in ENVIRONMENTS),
         *("merge", "start", "approve", "approve:oldest", "reject", "promote", "follow", "drift", "reconcile"),
-        *("rerun:failed", "rerun:oldest", "rerun:newest", "hotfix", "follow:rotation"),
+        *("rerun:failed", "rerun:oldest", "rerun:newest", "hotfix", "follow:rotation", "enable"),
     }
 )
 

@@ -6,6 +6,8 @@ from tests.scenarios.team.histories import NAMED, parse, play
 
 SETTLING = {
     "readme-in-module": "follow approve",
+    "early-auto-merge": "follow approve",
+    "auto-merge-after-plan": "approve",
     "replaced-database": "approve",
     "restored-volume": "follow approve",
     "fix-after-rollback": "follow approve",

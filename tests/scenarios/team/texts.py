@@ -32,6 +32,11 @@ def announced(text: str) -> set[str]:
     return _destructions(text, "(?:will|must|would) be")
 
 
+def without_volumes(text: str, kept: set[str]) -> str:
+    """Remove the name of every volume that is not in `kept`."""
+    return re.sub(r"\bvolume_\w+", lambda name: name[0] if name[0] in kept else "", text)
+
+
 def reported(text: str) -> set[str]:
     """Return the resources that a deployment says it destroyed."""
     return _destructions(text, "was")
