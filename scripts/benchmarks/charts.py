@@ -1,4 +1,8 @@
-"""Count Helm's calls in the generated workflows, and time a plan with real charts."""
+"""Count Helm's calls in the generated workflows, and time a plan with real charts.
+
+A project can need more calls than these: `validate` also renders the local charts of previews, and of targets that
+share a cluster.
+"""
 
 import json
 import shlex

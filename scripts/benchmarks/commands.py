@@ -1,4 +1,7 @@
-"""Compare many Command units with a minimal script that keeps the same records in Git, and with a release."""
+"""Compare many Command units with a minimal script that keeps the same records in Git, and with a release.
+
+The Commands run four at a time against a local remote.
+"""
 
 import math
 from collections.abc import Callable, Iterator

@@ -1,4 +1,9 @@
-"""Image builds on a current Docker engine, compared with `docker buildx build --push`, and the cost of plans."""
+"""Image builds on a current Docker engine, compared with `docker buildx build --push`, and the cost of plans.
+
+Both sides push to a registry on loopback. The Dockerfile's dependency step sleeps for ten seconds and writes 5 MB.
+A first build starts with an empty engine. nyl's time is that of a whole reconcile, which also hashes, checks out and
+records each context file.
+"""
 
 import os
 import secrets

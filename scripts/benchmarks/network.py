@@ -1,4 +1,13 @@
-"""CI jobs: each starts from a new depth-1 clone of a loopback HTTP server that adds latency."""
+"""Count the network operations of CI jobs, each in a new depth-1 clone from a loopback HTTP server with latency.
+
+These cases need more operations than the measured jobs:
+
+* Commands with `verify` or `teardown` scripts need one more per environment, to compare those with the deployed ones.
+* A pinned or promoted commit needs one more if it is more than four commits behind its branch.
+* A plan with `--source`, or of a recorded promotion, may fetch history to list its commits.
+* A publication with charts fetches its deploy branch.
+* Backdated commits, reused workspaces, live runs and separate state repositories also need more.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

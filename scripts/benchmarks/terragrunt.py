@@ -1,4 +1,9 @@
-"""Compare nyl with `terragrunt run --all` on OpenTofu stacks with real providers."""
+"""Compare nyl with `terragrunt run --all` on OpenTofu stacks with real providers.
+
+`stack_projects` describes the stacks, and `stack_servers` serves their providers, module and backend on loopback.
+nyl's first apply includes `nyl state init`. After one stack has changed, Terragrunt is passed that stack with
+`--filter`, while nyl detects it and starts no OpenTofu process for the others.
+"""
 
 import math
 import shutil

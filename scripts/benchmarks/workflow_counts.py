@@ -2,6 +2,8 @@
 
 The workflows run on the tests' simulated GitHub, with the working tree's nyl. A wrapper logs the commands of the real
 OpenTofu, whose roots contain only `terraform_data`.
+
+In the project of ten roots, three read the base root's remote state, and six read theirs.
 """
 
 import os
