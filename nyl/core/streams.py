@@ -3,7 +3,7 @@
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, redirect_stdout, suppress
+from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppress
 from typing import TextIO
 
 _kept: list[TextIO] = []
@@ -52,6 +52,36 @@ def kept_stdout() -> Iterator[None]:
                 original.flush()
             os.dup2(duplicate.fileno(), 1)
             duplicate.close()
+
+
+@contextmanager
+def output_on_terminal() -> Iterator[None]:
+    """If stdout is a pipe or a file, send stdout and stderr to the controlling terminal during the block.
+
+    Raises NYL-FILE-INACCESSIBLE if that terminal cannot be opened.
+    """
+    if stdout_is_a_terminal():
+        yield
+        return
+    # Stderr moves too, because `2>&1 | tee` could print a warning after the text that should follow it.
+    with _open_terminal() as terminal, redirect_stdout(terminal), redirect_stderr(terminal):
+        yield
+
+
+def _open_terminal() -> TextIO:
+    # Stdin is the same terminal, but `< /dev/tty` and `xargs -o` open it only for reading.
+    try:
+        descriptor = os.open("/dev/tty", os.O_WRONLY)
+    except OSError as error:
+        from nyl.core.codes import Code
+        from nyl.core.diagnostics import NylError
+
+        raise NylError(
+            Code.FILE_INACCESSIBLE,
+            f"Cannot ask for confirmation, because /dev/tty could not be opened: {error.strerror}.",
+            "run the command again without a pipe or a redirection",
+        ) from error
+    return os.fdopen(descriptor, "w", errors="backslashreplace")
 
 
 def _duplicate_stdout(stream: TextIO | None) -> TextIO | None:

@@ -8,24 +8,30 @@ Suppose that a commit replaces a resource of the unit `database`. `reconcile_con
 
 One question at the start would not suffice, because a consumer's deletions may be known only after its producer has
 run. A teardown is simpler: `confirm_teardown` plans it, and asks once before it starts.
+
+If stdout is a pipe or a file, as with `| tee log`, the plan and the question go to the terminal. The progress and the
+final report keep their destinations.
 """
 
+import sys
 from collections.abc import Callable, Iterable
 from functools import partial
 
 from nyl.action.github_run import approver_lookup, on_trusted_checkout
-from nyl.cli.shared.invocation import Finished, View, perform, present, run_plan
+from nyl.cli.shared.invocation import Finished, View, perform, present, stopping_signals
 from nyl.cli.shared.questions import confirm
 from nyl.cli.signals import cancelling_signals
 from nyl.core.codes import Code
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
+from nyl.core.streams import output_on_terminal
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.commands.reconcile import reconcile
 from nyl.engine.model.requests import Confirmation, ReconcileRequest, Selection, TeardownRequest
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.planning.teardown_plans import plan_teardown
+from nyl.engine.prepare.facts import with_facts
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules import confirmations as rules
 from nyl.engine.rules.teardown import Permissions
@@ -45,7 +51,7 @@ def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
     while True:
         cancellation = CancellationToken()
         with cancelling_signals(cancellation.cancel):
-            act = on_trusted_checkout(partial(_reconcile, request, plans))
+            act = on_trusted_checkout(partial(_reconcile, request, plans, view))
             finished = perform(act, ReportKind.RECONCILE, view, cancellation=cancellation)
             question = None if cancellation.cancelled else rules.find_question(finished.report)
             finished = replace(finished, report=rules.combined_report(earlier_passes, finished.report))
@@ -54,40 +60,44 @@ def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
                 return _present(finished, plans, view, terminal_chunks, summary)
         if not _ask(question, request, finished, plans, view):
             return _present_declined(question, finished, plans, view)
-        view.write("\n")
         earlier_passes = finished.report
         request = rules.confirmed_request(request, earlier_passes, question)
-        plans = HeldPlans(confirmed=question.plans.keys())  # the next pass does not print these plans again
+        # The next pass prints the confirmed plans again only to a log, which has not received them yet.
+        has_log = not (view.is_interactive or sys.stderr.isatty())
+        plans = HeldPlans() if has_log else HeldPlans(confirmed=question.plans.keys())
 
 
 def confirm_teardown(request: TeardownRequest, view: View) -> Exit:
     """Print a teardown's plan and ask. Returns 0 if the teardown may start, and otherwise the command's exit code."""
-    reports: list[Report] = []  # `run_plan` returns only an exit code; this stays empty if planning raises an error
-
-    def act(workspace: Workspace) -> Report:
-        reports.append(_plan_teardown(workspace, request))
-        return reports[0]
-
     # PATIENT shows progress only if planning is slow.
     progress = ProgressMode.PATIENT if view.progress is ProgressMode.AUTO else view.progress
     plan_view = replace(
         view, progress=progress, on_terminal=terminal_chunks, summary=questions.teardown_losses, holds_output=True
     )
-    exit_code = run_plan(act, plan_view)
-    units = [unit for report in reports for section in report.environments for unit in section.units]
+    cancellation = CancellationToken()
+    with stopping_signals(cancellation):
+        act = on_trusted_checkout(partial(_plan_teardown, request))
+        plan = perform(act, ReportKind.PLAN, plan_view, cancellation=cancellation)
+    units = [unit for section in plan.report.environments for unit in section.units]
     # After an error such as a mistyped unit or a policy's denial, there may be nothing to ask about.
-    if exit_code not in (Exit.OK, Exit.WAITING) and not any(map(rules.may_be_torn_down, units)):
-        return exit_code
-    if not confirm(f"\nTear down {enumerated(request.units) or 'all units'} in {request.environment}?"):
-        view.write("\nTeardown declined. No unit was torn down.\n")
-        return Exit.WAITING
-    view.write("\n")
-    return Exit.OK
+    if plan.report.exit not in (Exit.OK, Exit.WAITING) and not any(map(rules.may_be_torn_down, units)):
+        return present(plan, ReportKind.PLAN, plan_view)
+    with output_on_terminal():
+        present(plan, ReportKind.PLAN, plan_view)
+        if confirm(f"\nTear down {enumerated(request.units) or 'all units'} in {request.environment}?"):
+            view.write("\n")
+            return Exit.OK
+    view.write("\nTeardown declined. No unit was torn down.\n")
+    return Exit.WAITING
 
 
-def _reconcile(request: ReconcileRequest, plans: HeldPlans, workspace: Workspace) -> Report:
+def _reconcile(request: ReconcileRequest, plans: HeldPlans, view: View, workspace: Workspace) -> Report:
     workspace.listener = partial(plans.forward, workspace.listener)
-    return reconcile(workspace, request, approver_lookup(workspace, request))
+    report = reconcile(workspace, request, approver_lookup(workspace, request))
+    # A question shows the subjects of commits, which `perform` adds only if stdout is a terminal.
+    if not view.is_interactive and rules.find_question(report):
+        return with_facts(workspace, report)
+    return report
 
 
 def _ask(question: rules.Question, request: ReconcileRequest, finished: Finished, plans: HeldPlans, view: View) -> bool:
@@ -96,8 +106,12 @@ def _ask(question: rules.Question, request: ReconcileRequest, finished: Finished
     # `targets` are the --report files, which are written only when the command ends.
     shown = replace(finished, report=report, targets=())
     losses = partial(questions.reconcile_losses, question, request)
-    _present(shown, plans, view, partial(questions.stopped_plans, question), losses)
-    return confirm(f"\n{questions.reconcile_prompt(question)}")
+    with output_on_terminal():
+        _present(shown, plans, view, partial(questions.stopped_plans, question), losses)
+        is_confirmed = confirm(f"\n{questions.reconcile_prompt(question)}")
+        if is_confirmed:
+            view.write("\n")
+    return is_confirmed
 
 
 def _present_declined(question: rules.Question, finished: Finished, plans: HeldPlans, view: View) -> Exit:
@@ -119,7 +133,7 @@ def _present(
     return present(finished, ReportKind.RECONCILE, view)
 
 
-def _plan_teardown(workspace: Workspace, request: TeardownRequest) -> Report:
+def _plan_teardown(request: TeardownRequest, workspace: Workspace) -> Report:
     permissions = Permissions(allow_dependents=request.allow_dependents, allow_incomplete=request.allow_incomplete)
     selection = Selection((request.environment,))
     report = plan_teardown(workspace, selection, request.concurrency, request.units, request.source, permissions)

@@ -233,13 +233,18 @@ def run_unit_operation(act: UnitOperation[_Request], request: _Request, kind: Re
 def run_plan(act: Callable[[Workspace], Report], view: View) -> Exit:
     """Run a plan. A signal stops it and its tools immediately."""
     cancellation = CancellationToken()
+    with stopping_signals(cancellation):
+        return run_operation(on_trusted_checkout(act), ReportKind.PLAN, view, cancellation=cancellation)
+
+
+def stopping_signals(cancellation: CancellationToken) -> AbstractContextManager[None]:
+    """Make a signal stop the work in the block and its tools immediately."""
 
     def interrupt(number: int) -> None:
         cancellation.cancel(number)
         raise KeyboardInterrupt
 
-    with cancelling_signals(interrupt):
-        return run_operation(on_trusted_checkout(act), ReportKind.PLAN, view, cancellation=cancellation)
+    return cancelling_signals(interrupt)
 
 
 def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -> Exit:

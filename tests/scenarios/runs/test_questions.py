@@ -1,4 +1,4 @@
-"""With `confirm`, a terminal asks before a loss. Without it, and in pipes and CI, no command asks."""
+"""With `confirm`, a terminal asks before a loss. Without it, and without a keyboard or in CI, no command asks."""
 
 import json
 import re
@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from tests.support import tools
-from tests.support.process.terminals import in_terminal
+from tests.support.process.terminals import in_shell, in_terminal
 from tests.support.worlds import pipeline, previews, stacks
 from tests.support.worlds.copies import copied
 from tests.support.worlds.policies import policy
@@ -100,13 +100,59 @@ def test_yes_json_and_ci_are_not_asked(shop, options, environ):
 
 
 @long
-def test_a_pipe_and_an_update_are_not_asked(shop):
+def test_a_run_without_a_terminal_and_an_update_are_not_asked(shop):
     shop.commit()
     shop.nyl(*RECONCILE.split())
     assert resources(shop) == 1
     stacks.module(shop, "a", count=3).commit()
     assert in_terminal(shop, RECONCILE).text.count("terraform_data.a[2] will be created") == 1
     assert resources(shop) == 3
+
+
+def test_a_piped_run_shows_its_deletion_on_the_terminal_and_applies_it_only_after_yes(shop):
+    shop.commit()
+    line = f"$NYL {RECONCILE} | tee ../log"
+    question, _ = in_shell(shop, line, NO, exits=2).parts
+    assert question.endswith("in dev:\n  db: delete terraform_data.a[1]\n\nApply these changes? ")
+    assert (question.count(DELETION), resources(shop)) == (1, 2)
+    assert "awaiting-approval" in (shop.tmp / "log").read_text()
+
+    assert (in_shell(shop, line, YES).text.count(DELETION), resources(shop)) == (1, 1)
+    assert re.match(r"UNIT .*\ndb +OpenTofu +executed", (shop.tmp / "log").read_text())
+
+
+@long
+def test_a_log_of_both_streams_gets_the_confirmed_plan_but_not_the_question(shop):
+    shop.commit()
+    assert in_shell(shop, f"$NYL {RECONCILE} > ../log 2>&1", YES).text.count(DELETION) == 1
+    log = (shop.tmp / "log").read_text()
+    assert (log.count(DELETION), "Apply these changes?" in log, resources(shop)) == (1, False, 1)
+
+
+@long
+def test_a_plans_warnings_appear_above_the_question_although_stderr_is_redirected(shop):
+    policy(shop, command="exit 1", enforcement="warn").commit()
+    question, _ = in_shell(shop, "$NYL teardown -e dev --unit db > ../log 2>&1", NO, exits=2).parts
+    assert "warning NYL-POLICY-WARNING" in question
+
+
+@long
+def test_a_log_gets_a_stopped_plan_that_no_question_shows(shop):
+    policy(shop, command="echo too risky; exit 1", enforcement="approval").commit()
+    in_shell(shop, f"$NYL {RECONCILE} > ../log 2>&1", exits=2)
+    log = (shop.tmp / "log").read_text()
+    assert (DELETION in log, "too risky" in log, resources(shop)) == (True, True, 2)
+
+
+@long
+def test_a_piped_run_without_a_loss_prints_the_same_report_as_with_yes(shop):
+    def report(count, option):
+        stacks.module(shop, "a", count=count).commit()
+        in_shell(shop, f"$NYL {RECONCILE} {option} | tee ../log")
+        return re.sub(r"\b[0-9a-f-]{12,}", "ID", (shop.tmp / "log").read_text())
+
+    assert report(3, "") == report(4, "--yes")
+    assert resources(shop) == 4
 
 
 @long
@@ -324,6 +370,14 @@ def test_a_rollback_prints_each_warning_once_and_ends_only_after_yes(site):
     screen = in_terminal(site, RECONCILE, YES)
     assert re.search(r"From: +\w+ v2\n +To: +\w+ Declare\n +Deploy: \w+ v3\n", screen.text)
     assert (screen.words.count("This run ends the rollback"), live(site)) == (1, "v3")
+
+
+@long
+def test_a_piped_run_describes_the_rollback_that_it_would_undo(site):
+    site.report("rollback", "-e", "dev", "--yes")
+    question, _ = in_shell(site, f"$NYL {RECONCILE} | tee ../log", NO, exits=2).parts
+    assert re.search(r"From: +\w+ v2\n +To: +\w+ Declare\n", question)
+    assert live(site) == "v1"
 
 
 @long

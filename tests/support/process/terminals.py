@@ -3,8 +3,9 @@
 import os
 import select
 import subprocess
+import sys
 import termios
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -37,11 +38,26 @@ def in_terminal(
     world: World, line: str, *answers: Answer, exits: int = 0, environ: Mapping[str, str] | None = None
 ) -> Screen:
     """Run `nyl LINE`, which must ask exactly one question per answer. A `y` is typed ahead, which is no answer."""
+    return _run(world, [nyl_executable(), *line.split()], answers, exits, environ or {})
+
+
+def in_shell(world: World, script: str, *answers: Answer, exits: int = 0) -> Screen:
+    """Like `in_terminal`, but run a shell script in a new session, whose controlling terminal is the pseudo-terminal.
+
+    The script has job control, as an interactive shell does. `$NYL` is the program.
+    """
+    login = "import os, sys; os.login_tty(0); os.execvp('bash', ['bash', '-m', '-o', 'pipefail', '-c', sys.argv[1]])"
+    return _run(world, [sys.executable, "-c", login, script], answers, exits, {"NYL": str(nyl_executable())})
+
+
+def _run(
+    world: World, arguments: Sequence[str | Path], answers: Sequence[Answer], exits: int, environ: Mapping[str, str]
+) -> Screen:
     keyboard, terminal = os.openpty()
     termios.tcsetwinsize(terminal, (24, 80))
     os.write(keyboard, b"y\n")
-    variables = world.environ | {"TERM": "dumb"} | dict(environ or {})
-    with os.fdopen(keyboard, "rb", 0), _start(line, world.project, variables, terminal) as process:
+    variables = world.environ | {"TERM": "dumb"} | dict(environ)
+    with os.fdopen(keyboard, "rb", 0), _start(arguments, world.project, variables, terminal) as process:
         try:
             screen = Screen(_converse(keyboard, process, list(answers)).decode().replace("\r\n", "\n"))
         except BaseException:
@@ -51,8 +67,9 @@ def in_terminal(
     return screen
 
 
-def _start(line: str, directory: Path, environ: Mapping[str, str], terminal: int) -> "subprocess.Popen[bytes]":
-    arguments = [nyl_executable(), *line.split()]
+def _start(
+    arguments: Sequence[str | Path], directory: Path, environ: Mapping[str, str], terminal: int
+) -> "subprocess.Popen[bytes]":
     process = subprocess.Popen(arguments, cwd=directory, env=environ, stdin=terminal, stdout=terminal, stderr=terminal)
     os.close(terminal)
     return process
