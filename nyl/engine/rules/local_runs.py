@@ -56,7 +56,7 @@ def conflicting_units(runs: Mapping[str, RunRef], remote: StateSnapshot, changed
     """
     remote_runs = {run: ref for run, ref in remote.runs.items() if run not in runs}
     remote_entries = _newest_entries(with_stored_names(remote_runs, remote))
-    local_entries = _newest_entries(with_stored_names(runs, remote))
+    local_entries = _newest_local_entries(with_stored_names(runs, remote))
     conflicts = []
     for unit, entry in local_entries.items():
         has_remote_result = unit in changed or unit in remote_entries
@@ -82,7 +82,7 @@ def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[st
     if leaves_chosen_commit(runs):
         return {}
     chosen: dict[str, list[str]] = {}
-    for unit, newest in sorted(_newest_entries(runs).items()):
+    for unit, newest in sorted(_newest_local_entries(runs).items()):
         if has_later_receipt(remote.observed.get(unit), newest.run):
             continue
         record = runs[newest.run].record
@@ -95,6 +95,11 @@ def _newest_entries(runs: Mapping[str, RunRef]) -> dict[str, DeadRunEntry]:
     """Return the last thing that the runs recorded for each unit: a start record or a checkpoint."""
     # The entries are sorted newest first. `breaks` would only mark the entries of runs that `nyl lease break` ended.
     return {unit: entries[0] for unit, entries in inherited_entries(runs, breaks=()).items()}
+
+
+def _newest_local_entries(runs: Mapping[str, RunRef]) -> dict[str, DeadRunEntry]:
+    """Like `_newest_entries`, but read the runs as the import will. Their records get `local` only when pushed."""
+    return _newest_entries({run: replace(ref, record=replace(ref.record, local=True)) for run, ref in runs.items()})
 
 
 def _removed_units(run: LocalRun) -> Iterator[tuple[str, DesiredUnit]]:

@@ -67,6 +67,8 @@ class DeadRunEntry(Struct, frozen=True):
     """The last recorded progress of a teardown that has started and continues in a later run."""
     is_local: bool = False
     """Whether the run used --local. It held no lease on the remote, so its order among the remote's runs is unknown."""
+    attempted_keys: frozenset[str] = frozenset()
+    """The execution keys of later --local attempts, which knew this result and failed before their first effect."""
 
     @property
     def work(self) -> Work:
@@ -80,6 +82,12 @@ class DeadRunEntry(Struct, frozen=True):
     def is_receipt(self) -> bool:
         """Whether the execution completed."""
         return self.checkpoint is not None and is_success(self.checkpoint)
+
+    @property
+    def failure_before_effects(self) -> Condition | None:
+        """The recorded failure, if it came before the first effect, as when the plan failed."""
+        condition = self.checkpoint.observed.condition if self.checkpoint else None
+        return condition if condition is not None and condition.unstarted else None
 
     @property
     def waits_for_key(self) -> bool:
@@ -311,7 +319,8 @@ def inherited_entries(runs: Mapping[str, RunRef], breaks: Iterable[Break]) -> di
     for run in sort_runs(runs):
         ref = runs[run]
         for unit in sorted(ref.checkpoints.keys() | ref.record.executing.keys()):
-            entries[unit] = (_entry(unit, run, ref, is_broken=run in broken), *entries.get(unit, ()))
+            entry = _entry(unit, run, ref, is_broken=run in broken)
+            entries[unit] = _with_newer_entry(entries.get(unit, ()), entry)
     return entries
 
 
@@ -384,6 +393,31 @@ def describe_breaks(breaks: Collection[Break]) -> dict[str, object]:
     return {"leaseBroken": {**last, "earlier": earlier} if earlier else last}
 
 
+def _with_newer_entry(entries: tuple[DeadRunEntry, ...], entry: DeadRunEntry) -> tuple[DeadRunEntry, ...]:
+    """Put `entry` first, unless it is a --local attempt that changed nothing and would hide an earlier entry.
+
+    Suppose that a person deploys a fix with --local, and a second local run fails on a typo. The fix is still live, so
+    its entry must decide whether the unit conflicts with the remote's state or commit. A run on the remote has already
+    made that comparison when it took over, so its failure does take precedence.
+    """
+    failure = entry.failure_before_effects
+    if failure is None or not entry.is_local or not entries:
+        return (entry, *entries)
+    previous, *earlier = entries
+    if previous.is_local and failure.work is Work.EXECUTION:
+        previous = replace(previous, attempted_keys=previous.attempted_keys | {failure.execution_key})
+    return (_with_repair_of(entry, previous), *earlier)
+
+
+def _with_repair_of(newer: DeadRunEntry, entry: DeadRunEntry) -> DeadRunEntry:
+    """Copy a newer entry's repair. After `nyl exec --local`, that entry has both the repair and the last failure."""
+    repair = newer.checkpoint.observed.repair if newer.checkpoint else None
+    if repair is None or entry.checkpoint is None:
+        return entry
+    observed = replace(entry.checkpoint.observed, repair=repair)
+    return replace(entry, checkpoint=replace(entry.checkpoint, observed=observed))
+
+
 def _unfinished_units(runs: Mapping[str, RunRef]) -> frozenset[str]:
     """Return the units that any dead run was still executing, even if a later run finished them."""
     return frozenset(unit for ref in runs.values() for unit in ref.record.executing)
@@ -447,9 +481,7 @@ def _entry_to_import(
     B's failure and A's spec. If there is no earlier entry, the spec comes from `desired`, the document in the state.
     """
     newest, *earlier = entries
-    condition = newest.checkpoint.observed.condition if newest.checkpoint else None
-    failed_before_effects = condition is not None and condition.unstarted
-    if newest.document is None or not failed_before_effects or newest.work is Work.TEARDOWN:
+    if newest.document is None or newest.failure_before_effects is None or newest.work is Work.TEARDOWN:
         return newest
     if earlier:  # Use the documents as the earlier runs left them. Those runs may have failed to start too.
         previous = _entry_to_import(earlier, desired, observed)
@@ -560,6 +592,9 @@ def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | No
         is_superseded = condition.retryable and key not in (None, condition.execution_key)
         return ImportDecision(ImportOutcome.FAILED, superseded=is_superseded)
     if receipt is None or key is None or key == receipt.execution_key:
+        return ImportDecision(ImportOutcome.IMPORTED)
+    # The person who deployed this result has already tried to replace it with the current inputs, so the unit may run.
+    if key in entry.attempted_keys:
         return ImportDecision(ImportOutcome.IMPORTED)
     # The unit's inputs have changed since. The receipt can be discarded only if the execution changed nothing.
     if not checkpoint.effects:

@@ -1,9 +1,9 @@
-"""The commits that the steps of `nyl state publish` keep."""
+"""The commits that the steps of `nyl state publish` keep, and the conflicts that it reports."""
 
 from nyl.core.structs import replace
-from nyl.engine.rules.local_runs import chosen_commits, leaves_chosen_commit
+from nyl.engine.rules.local_runs import chosen_commits, conflicting_units, leaves_chosen_commit
 from nyl.state.model.coordination import Checkpoint
-from tests.engine.builders import S, desired, observed, receipt, run_ref, snapshot
+from tests.engine.builders import S, desired, failed, observed, receipt, run_ref, snapshot
 from tests.engine.rules.tables import table
 
 
@@ -28,3 +28,12 @@ ROLLBACK = local("2", "web", "alice")
 def test_a_rollback_is_kept_until_a_later_deployment(runs, remote_run, kept, needs_revert):
     remote = snapshot((desired("web"), observed("web", receipt(run=remote_run))))
     assert (chosen_commits(runs, remote), leaves_chosen_commit(runs)) == (kept, needs_revert)
+
+
+def test_a_failed_attempt_does_not_hide_a_conflict_with_the_remote():
+    unstarted = observed("web", condition=replace(failed(retryable=True), unstarted=True))
+    attempt = {"3": run_ref("3", left={"web": Checkpoint(unstarted)}, started={"web": desired("web")})}
+    remote = snapshot((desired("web"), observed("web", receipt(run="4"))))
+    changed = frozenset({"web"})
+    assert conflicting_units(local("2", "web") | attempt, remote, changed) == ["web"]
+    assert conflicting_units(attempt, remote, changed) == []

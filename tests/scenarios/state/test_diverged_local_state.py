@@ -136,6 +136,46 @@ def test_a_failure_keeps_the_local_success_before_it(world: World) -> None:
     assert world.ran() == []
 
 
+def deploy_fix(world: World) -> None:
+    world.unit("web", script="# fix", idempotent=True).commit(push=False)
+    world.reconcile(*APPROVED)
+
+
+def fail_to_start(world: World) -> None:
+    """Commit a change to `web` that needs a credential, and try to deploy it without one."""
+    world.unit("web", idempotent=True, env={"secrets": {"TOKEN": "token"}}).commit(push=False)
+    assert world.reconcile(*APPROVED, exits=3).verdicts()["web"] == "failed"
+
+
+@pytest.mark.parametrize("unit_in_ci", ["web", pytest.param("seed", marks=pytest.mark.long)])
+def test_a_failed_attempt_does_not_hide_the_local_fix_before_it(world: World, unit_in_ci: str) -> None:
+    deploy_fix(world)
+    fail_to_start(world)
+    deploy_in_ci(world, unit_in_ci)
+    assert ("NYL-RUN-SUPERSEDED" in publish(world).codes) is (unit_in_ci == "web")
+    assert (world.reconcile(cwd=world.tmp / "ci", exits=4).verdicts()["web"], world.ran()) == ("uncertain", [])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_fix", [True, False])
+def test_the_change_of_a_failed_attempt_is_deployed_once_it_is_pushed(world: World, has_fix: bool) -> None:
+    if has_fix:
+        deploy_fix(world)
+    fail_to_start(world)
+    deploy_in_ci(world, "seed")
+    published = publish(world)
+    world.environ["NYL_SECRET_TOKEN"] = "b4c1f09a77e2"
+    assert (follow_fix(world, published, "NYL-RUN-UNIMPORTED").verdicts()["web"], world.ran()) == ("executed", ["web"])
+
+
+@pytest.mark.long
+def test_a_failed_attempt_alone_does_not_conflict_with_a_run_in_ci(world: World) -> None:
+    fail_to_start(world)
+    deploy_in_ci(world)
+    assert "NYL-RUN-SUPERSEDED" not in publish(world).codes
+    assert (world.reconcile(cwd=world.tmp / "ci").verdicts()["web"], world.ran()) == ("current", [])
+
+
 @pytest.mark.long
 def test_teardowns_and_holds_are_imported_and_other_operations_are_listed(world: World) -> None:
     world.unit("job").unit("cache").remove("units/seed.yaml").commit()
