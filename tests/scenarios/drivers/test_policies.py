@@ -148,6 +148,22 @@ def test_an_outdated_checkout_is_checked_with_the_default_branchs_policies(dev):
     assert deployed_acl(dev) == "private"
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("option", ["--local", "--worktree"])
+def test_a_clone_that_is_behind_can_relax_a_policy_for_a_local_or_working_tree_run(dev, option):
+    bucket(policy(dev.environment(allowUnprotectedSource=True), command=["false"]), "private").initialise()
+    dev.unit("newer").commit()
+    dev.git("reset", "--hard", "HEAD^")
+    dev.git("fetch")
+    assert results(dev.reconcile(option, exits=3)) == [("security", "fail")]
+
+    policy(dev, command=["false"], enforcement="warn")
+    if option == "--local":
+        dev.commit(push=False)
+    assert "NYL-POLICY-WARNING" in dev.reconcile(option).codes
+    assert deployed_acl(dev) == "private"
+
+
 def test_a_teardown_is_not_selected_by_the_labels_of_another_kind(dev):
     bucket(dev, "private", labels=_DATA).initialise().reconcile()
     policy(dev, command=["false"], unitSelector={"matchLabels": _DATA}).unit("bucket").commit()

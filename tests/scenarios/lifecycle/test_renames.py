@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from nyl.git.remote.remotes import FETCH_OPTIONS
 from tests.support import tools
 from tests.support.faults.crashes import die_in
+from tests.support.faults.flaky_git import BRIEF, FlakyGit
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import command, from_unit, resource
 from tests.support.worlds.publications import PublicationWorld
@@ -99,6 +101,18 @@ def test_skipped_renames_are_read_from_the_history_of_a_shallow_clone(deployed: 
     clone = deployed.clone("ci", "--depth=1", "--no-local")
     assert deployed.reconcile("--allow-teardown", cwd=clone).verdicts() == {"media": "executed"}
     assert deployed.ran() == ["+bucket"]
+
+
+@pytest.mark.long
+def test_a_new_unit_deploys_although_the_history_of_renames_cannot_be_fetched(deployed: World) -> None:
+    declare(deployed.remove("units/bucket.yaml"), "queue", resource="queue")
+    for _ in range(8):
+        deployed.commit()
+    clone, git = deployed.clone("ci", "--depth=1", "--no-local"), FlakyGit(deployed)
+    # An earlier fetch of the same depth has `--filter` before these options, and is required.
+    git.fail(BRIEF, f"fetch {' '.join(FETCH_OPTIONS)} --depth=32")
+    report = deployed.reconcile(cwd=clone, environ=git.environ, exits=2, hurries=True)
+    assert (report.verdicts()["queue"], git.has_recovered, deployed.ran()) == ("executed", True, ["+queue"])
 
 
 def test_environment_without_the_old_name_creates_the_unit(world: World) -> None:

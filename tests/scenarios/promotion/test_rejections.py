@@ -1,5 +1,7 @@
 """A failed attestation or a rollback rejects a commit, and a plain promotion never goes back."""
 
+import shutil
+
 import pytest
 
 from tests.support.faults.crashes import open_gate, start_until, waits
@@ -8,6 +10,7 @@ from tests.support.worlds import declarations
 from tests.support.worlds.ci_clones import serve_origin
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import resource
+from tests.support.worlds.repositories import new_bare_repository
 from tests.support.worlds.world import World
 
 pytestmark = pytest.mark.long
@@ -348,3 +351,21 @@ def test_a_blobless_clone_fetches_the_files_of_earlier_states_together(world):
             world.nyl("get", "states", "-e", "dev", cwd=clone)
             trips.append(server.round_trips())
     assert trips[0] == trips[1]
+
+
+def test_a_promotion_deploys_without_access_to_either_earlier_stage(tmp_path):
+    world = World(tmp_path).unit("web")
+    states = tmp_path / "states.git"
+    new_bare_repository(states)
+    state = {"repository": {"repoURL": f"file://{states}"}}
+    world.environment(state=state).environment("staging", state=state, source={"fromPromotion": {"path": "staging"}})
+    world.environment("prod", source={"fromPromotion": {"path": "prod"}})
+    declare_path(declare_path(world, "dev", "staging"), "staging", "prod").commit()
+    for name in ("dev", "staging", "prod"):
+        world.nyl("state", "init", "-e", name)
+    for source, target in (("dev", "staging"), ("staging", "prod")):
+        world.reconcile("-e", source)
+        promote(world, path=target)
+    shutil.rmtree(states)
+
+    assert world.reconcile("-e", "prod", cwd=world.clone("job"), hurries=True).verdicts("prod") == {"web": "executed"}
