@@ -17,7 +17,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.kubernetes.adoption.applications import Application, NotConvertible
-from nyl.kubernetes.catalog.applications import destination
+from nyl.kubernetes.catalog.objects import destination
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target
 from nyl.kubernetes.model.resources import Destination

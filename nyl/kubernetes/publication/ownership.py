@@ -31,7 +31,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
-from nyl.kubernetes.catalog.applications import ANNOTATION
+from nyl.kubernetes.catalog.sync_options import ANNOTATION
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.declared.targets import ClusterRoute, SharedContext
 from nyl.kubernetes.model.layout import ObjectKey

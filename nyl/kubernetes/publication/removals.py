@@ -22,8 +22,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
-from nyl.kubernetes.catalog.applications import ANNOTATION
 from nyl.kubernetes.catalog.overrides import violations
+from nyl.kubernetes.catalog.sync_options import ANNOTATION
 from nyl.kubernetes.model.layout import PLACEHOLDER
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.publication.applications import (

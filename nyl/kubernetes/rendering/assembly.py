@@ -15,35 +15,14 @@ A kind has an *unknown scope* if it is neither built in nor defined by a CRD, so
 
 import hashlib
 import os
-import posixpath
-from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from functools import partial
-from typing import Any
 
 from msgspec import Struct
 
 from nyl import __version__
 from nyl.core.cache import Cache, CacheTable
-from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
-from nyl.core.structs import replace
-from nyl.core.text import nearest
-from nyl.git.config import shared_url
-from nyl.git.repository import checked_remote_name, project_url
-from nyl.kubernetes.catalog.applications import (
-    ApplicationNames,
-    CatalogContext,
-    app_project,
-    application,
-    catalog_application,
-    namespace_application,
-    unique_objects,
-    with_matching_diff,
-)
+from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.kubernetes.catalog.namespaces import ManagedNamespace, NamespaceUser, authored_namespaces, managed_namespaces
-from nyl.kubernetes.catalog.overrides import customized, permission_warnings
-from nyl.kubernetes.declared.group_releases import GroupRelease, source_files
 from nyl.kubernetes.inputs.resolution import ResolvedInputs
 from nyl.kubernetes.inputs.sources import check_path
 from nyl.kubernetes.model.layout import (
@@ -52,25 +31,23 @@ from nyl.kubernetes.model.layout import (
     catalog_path,
     content_facts,
     dedicated_folder,
-    duplicate_object_error,
     file_facts,
     manifest_path,
 )
-from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KindName, Manifest, ObjectIdentity, digest_of
-from nyl.kubernetes.model.resources import ReleaseAddress, SyncDefaults
+from nyl.kubernetes.model.manifests import Manifest, digest_of
+from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree, path_collisions
-from nyl.kubernetes.rendering.plan import TargetPlan, excluded_source_directories
-from nyl.kubernetes.rendering.previews import without_protection
+from nyl.kubernetes.rendering.catalog_objects import _catalog_objects
+from nyl.kubernetes.rendering.plan import TargetPlan
+from nyl.kubernetes.rendering.release_conflicts import check_folders, check_includes, check_objects
+from nyl.kubernetes.rendering.tree_warnings import (
+    _argocd_warnings,
+    _kinds_of_unknown_scope,
+    _unused_manifests,
+    unknown_kinds,
+)
 from nyl.kubernetes.sources.artifacts import LINK
 from nyl.kubernetes.sources.filtered_files import unfiltered_warnings
-from nyl.project.files.trees import RecordingTree
-from nyl.project.parsing.envelopes import split_documents
-
-_Overrides = Mapping[ReleaseAddress, Mapping[str, Any]]
-_MAX_APPLICATION_BYTES = 10_000_000
-"""Argo CD's default limit for the manifests of one directory Application."""
-_PACKAGE_FILES = ("Chart.yaml", "kustomization.yaml", "kustomization.yml", "Kustomization")
-"""The files that mark a directory as a Helm chart or a kustomization."""
 
 
 class ReleaseBytes(Struct, frozen=True):
@@ -252,62 +229,6 @@ class CompiledContents:
         return {path: data[slice(*ranges[path])] for path in paths}
 
 
-def has_objects(content: bytes) -> bool:
-    """Return whether a file has documents that a Release could deploy, without rendering its templates."""
-    documents = split_documents(content.decode("utf-8-sig", "replace").replace("\r\n", "\n"))
-    versions = (document.api_version() for document in documents if document.kind())
-    return any(version and "gitops.nyl/" not in version for version in versions)
-
-
-def check_objects(
-    files: Iterable[tuple[str, FileFacts]], problems: Problems, namespaces: Mapping[str, str] | None = None
-) -> None:
-    """Add NYL-OBJECT-TAKEN for each duplicate object. `namespaces` has the default namespaces of files, by path."""
-    first: dict[ObjectIdentity, FileFacts] = {}
-    for path, facts in files:
-        identity = facts.identity
-        if identity is None or identity.is_generated:
-            continue
-        if namespaces and path in namespaces and not identity.namespace:
-            identity = replace(identity, namespace=namespaces[path])
-        known = first.setdefault(identity, facts)
-        if known is not facts:
-            problems.add(duplicate_object_error(identity, known.origin, facts.origin))
-
-
-def check_includes(plan: TargetPlan, releases: Mapping[ReleaseAddress, RenderedRelease], problems: Problems) -> None:
-    """Add NYL-INCLUDE-INVALID for each file that two Releases include.
-
-    A glob that starts at the repository root, such as `/shared/*.yaml`, is exempt, so that Releases can share files.
-    """
-    owners: dict[tuple[str, str], ReleaseAddress] = {}
-    for address, release in releases.items():
-        planned = plan.releases[address]
-        source = planned.group.source.repository
-        relative = (paths for glob, paths in release.includes.items() if not glob.startswith("/"))
-        for path in sorted({path for paths in relative for path in paths}):
-            owner = owners.setdefault((source.url if source else "", path), address)
-            if owner != address:
-                location = planned.document.location
-                message = f"{location}: Release {address} includes {path}, which Release {owner} "
-                message += f"({plan.releases[owner].document.location}) also includes."
-                fix = "narrow `spec.include` in one of the Releases"
-                problems.add(NylError(Code.INCLUDE_INVALID, message, fix, location=location))
-
-
-def check_folders(plan: TargetPlan, problems: Problems) -> None:
-    """Add NYL-PATH-COLLISION if Release directories overlap, ignoring case: two Applications would sync them."""
-    folders = {address: f"{folder.lower()}/" for address, folder in plan.folders.items()}
-    # In sorted order, a directory precedes those inside it. `outer` is the stack of Releases around the current one.
-    outer: list[ReleaseAddress] = []
-    for address in sorted(folders, key=lambda address: (folders[address], address)):
-        while outer and not folders[address].startswith(folders[outer[-1]]):
-            outer.pop()
-        if outer:
-            problems.add(_overlap_error(plan, outer[-1], address))
-        outer.append(address)
-
-
 def check_sources(sources: Iterable[str], problems: Problems) -> None:
     """Add NYL-PATH-REFUSED for source paths that start with `@`, which `_nyl/index.json` reserves."""
     for path in sources:
@@ -315,33 +236,6 @@ def check_sources(sources: Iterable[str], problems: Problems) -> None:
             check_path(path)
         except NylError as problem:
             problems.add(problem)
-
-
-def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]:
-    """Yield one NYL-KIND-SCOPE-UNKNOWN warning per kind of unknown scope that lacks a namespace or may be a typo."""
-    unknown = _kinds_of_unknown_scope(releases)
-    if not unknown:
-        return
-    for release in releases:
-        for facts in release.files.values():
-            identity = facts.identity
-            if identity is None or (identity.group, identity.kind) not in unknown:
-                continue
-            if identity.namespace and not _similar_kind(identity.group, identity.kind):
-                continue
-            unknown.discard((identity.group, identity.kind))  # Warn only once per kind.
-            yield Diagnostic(
-                Code.KIND_SCOPE_UNKNOWN,
-                f"{facts.origin}: cannot determine whether kind {identity.kind} ({identity.group or 'v1'}) is "
-                "namespaced, so no default namespace is set.",
-                _unknown_kind_fix(identity),
-                Severity.WARNING,
-                location=Location.parse(facts.origin),
-            )
-
-
-def _kinds_of_unknown_scope(releases: Iterable[RenderedRelease]) -> set[KindName]:
-    return {kind for release in releases for kind, scope in release.open_kinds.items() if scope is None}
 
 
 def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[str, tuple[FileFacts, bytes]]:
@@ -357,169 +251,3 @@ def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[
         table.put_many(fresh)
         cached.update(fresh)
     return {path: (file_facts(item, cached[keys[path]]), cached[keys[path]]) for path, item in manifests.items()}
-
-
-def _argocd_warnings(
-    plan: TargetPlan,
-    releases: Mapping[ReleaseAddress, RenderedRelease],
-    generated: Collection[Manifest],
-    files: Mapping[str, FileFacts],
-) -> Iterator[Diagnostic]:
-    """Warn about Applications that their AppProjects forbid or that are too large."""
-    paths = sorted(files)
-    unknown = _kinds_of_unknown_scope(releases.values())
-
-    def objects_in(source_path: str) -> Iterator[ObjectIdentity]:
-        directory = source_path.removeprefix(f"{plan.target.target.publication.prefix}/")
-        # "0" is the character after "/", so this slice of the sorted paths is everything under the directory.
-        for path in paths[bisect_left(paths, f"{directory}/") : bisect_left(paths, f"{directory}0")]:
-            identity = files[path].identity
-            if identity is None:
-                continue
-            # `permission_warnings` would treat an object of unknown scope without a namespace as cluster-scoped.
-            has_known_scope = bool(identity.namespace) or (identity.group, identity.kind) not in unknown
-            if has_known_scope:
-                yield identity
-
-    catalog = [manifest for manifest in generated if manifest.value["kind"] != "Namespace"]
-    yield from permission_warnings(catalog, plan.target.argocd.namespace, objects_in)
-    for address, release in releases.items():
-        if (size := sum(release.sizes)) > _MAX_APPLICATION_BYTES:
-            location = plan.releases[address].document.location
-            message = f"{location}: Release {address} renders {size / 1e6:.1f} MB; Argo CD's default limit is 10 MB."
-            fix = "split the Release, or raise `reposerver.max.combined.directory.manifests.size` in Argo CD"
-            yield Diagnostic(Code.ARGOCD_REJECTS, message, fix, Severity.WARNING, location=location)
-
-
-def _unused_manifests(plan: TargetPlan, used: Collection[str]) -> Iterator[Diagnostic]:
-    """Warn about manifests in local groups that are not `used`, except in chart and Kustomize directories."""
-    tree = plan.session.tree
-    if isinstance(tree, RecordingTree):
-        # This rendering only computes a fingerprint for the unit's execution key. That is cached until a file that was
-        # read changes, so unused files must not be read.
-        return
-    for group in plan.groups.values():
-        if group.source.is_remote:
-            continue
-        paths = [path for path, entry in tree.under(group.source.path) if entry.is_regular]
-        unused = source_files(group.source, (path for path in paths if path not in used))
-        if not unused:
-            continue
-        packages = (posixpath.dirname(path) for path in paths if posixpath.basename(path) in _PACKAGE_FILES)
-        skipped = tuple(f"{directory}/" for directory in (*packages, *excluded_source_directories(plan.session)))
-        for path, content in sorted(tree.read_many([path for path in unused if not path.startswith(skipped)]).items()):
-            if has_objects(content):
-                yield Diagnostic(
-                    Code.MANIFEST_UNUSED,
-                    f"{path} belongs to no Release and is not deployed to DeploymentTarget {plan.target.name}.",
-                    f"add it to a Release's `spec.include`, or to `spec.source.exclude` of group {group.name}",
-                    Severity.WARNING,
-                    location=Location(path),
-                )
-
-
-def _catalog_objects(
-    plan: TargetPlan, overrides: _Overrides, managed: Collection[ManagedNamespace], problems: Problems
-) -> list[Manifest]:
-    """Build the catalog objects, applying each Release's `applicationOverride`. Add errors to `problems`."""
-    try:
-        context = _catalog_context(plan)
-    except NylError as error:
-        problems.add(error)
-        return []
-    manifests = []
-    for build in _catalog_builders(plan, context, overrides, managed):
-        try:
-            manifest = build()
-        except NylError as error:
-            problems.add(error)
-            continue
-        if manifest is not None:
-            # Argo CD must be able to delete a preview's objects without a confirmation.
-            is_preview = bool(context.target.copy_of)
-            manifests.append(without_protection(manifest) if is_preview else manifest)
-    objects, conflicts = unique_objects(manifests)
-    for conflict in conflicts:
-        problems.add(conflict)
-    return objects
-
-
-def _catalog_context(plan: TargetPlan) -> CatalogContext:
-    """Build the catalog context. Raises NYL-REPOSITORY-UNKNOWN if the publication has no URL."""
-    target = plan.target
-    declarations = plan.session.declarations
-    return CatalogContext(
-        target=target.target,
-        cluster=target.cluster,
-        argocd=target.argocd,
-        argocd_cluster=declarations.clusters[target.argocd_cluster],
-        repository=_repository_url(plan),
-        values=target.values,
-        projects=declarations.projects,
-    )
-
-
-def _repository_url(plan: TargetPlan) -> str:
-    publication = plan.target.target.publication
-    if publication.repository is not None:
-        return publication.repository.url
-    origin_url = project_url(plan.session.repository)
-    if origin_url is not None:
-        return shared_url(origin_url)
-    checked_remote_name(plan.session.repository)  # raises a more specific error if the remote is only ambiguous
-    location = plan.target.target.location
-    raise NylError(
-        Code.REPOSITORY_UNKNOWN,
-        f"{location}: cannot determine the repository URL for Argo CD: DeploymentTarget {plan.target.name} publishes "
-        "to the project's repository, which has no remote.",
-        "set `spec.publication.repositoryRef` to a GitRepository, or run `git remote add origin <url>`",
-        location=location,
-    )
-
-
-def _catalog_builders(
-    plan: TargetPlan, context: CatalogContext, overrides: _Overrides, managed: Collection[ManagedNamespace]
-) -> Iterator[Callable[[], Manifest | None]]:
-    """Yield a function that builds each catalog object, so that the caller can continue after one of them raises."""
-    names = ApplicationNames(plan.target.context)
-    for group in plan.groups.values():
-        yield partial(app_project, context, group)
-    for address, release in plan.releases.items():
-        yield partial(_application, context, names, release, overrides[address])
-    for namespace in managed:
-        if namespace.owner is None:
-            yield partial(namespace_application, context, namespace.group, namespace.name)
-    yield partial(catalog_application, context)
-
-
-def _application(
-    context: CatalogContext, names: ApplicationNames, release: GroupRelease, override: Mapping[str, Any]
-) -> Manifest:
-    group = release.group
-    document = release.document
-    manifest = application(context, group, document, names.of(group, document), release.destination or "")
-    manifest = customized(manifest, override, group, document.location)
-    return with_matching_diff(manifest) if group.sync_defaults is SyncDefaults.SERVER_SIDE else manifest
-
-
-def _overlap_error(plan: TargetPlan, first: ReleaseAddress, second: ReleaseAddress) -> NylError:
-    locations = [plan.releases[address].document.location for address in (first, second)]
-    return NylError(
-        Code.PATH_COLLISION,
-        f"{locations[1]}: Release {second} would be written to {plan.folders[second]}, which overlaps "
-        f"{plan.folders[first]} of Release {first} ({locations[0]}), so {first} would also sync it.",
-        "change one group's `spec.outputPath`, or rename the Release",
-        location=locations[1],
-    )
-
-
-def _similar_kind(group: str, kind: str) -> str | None:
-    return nearest(kind, [known for api_group, known in BUILT_IN_SCOPES if api_group == group])
-
-
-def _unknown_kind_fix(identity: ObjectIdentity) -> str:
-    fix = "add the kind's CustomResourceDefinition to the target"
-    if not identity.namespace:
-        fix += ", or set `metadata.namespace` explicitly"
-    close = _similar_kind(identity.group, identity.kind)
-    return f"did you mean {close}? Otherwise {fix}" if close else fix

@@ -13,7 +13,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.structs import replace
-from nyl.kubernetes.catalog.applications import ANNOTATION, split_options
+from nyl.kubernetes.catalog.sync_options import ANNOTATION, split_options
 from nyl.kubernetes.declared.group_releases import GroupRelease
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, DELETE_HOOKS, KindScope, Manifest, kind_of
 from nyl.kubernetes.model.resources import NamespaceOwnerKind

@@ -24,7 +24,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
-from nyl.kubernetes.catalog.applications import ANNOTATION, split_options, with_options
+from nyl.kubernetes.catalog.sync_options import ANNOTATION, split_options, with_options
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.expansion.expander import Expander
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, is_expandable

@@ -4,7 +4,8 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.kubernetes.catalog.applications import application, synthesized
+from nyl.kubernetes.catalog.applications import application
+from nyl.kubernetes.catalog.objects import synthesized
 from nyl.kubernetes.catalog.overrides import customized, permission_warnings
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import ReleaseCustomization

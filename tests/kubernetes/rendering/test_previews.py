@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.kubernetes.catalog.applications import ANNOTATION
+from nyl.kubernetes.catalog.sync_options import ANNOTATION
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.rendering.previews import PreviewScope
 

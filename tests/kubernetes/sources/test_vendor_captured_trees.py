@@ -6,17 +6,9 @@ import pytest
 
 from nyl.core.diagnostics import NylError
 from nyl.kubernetes.sources.artifacts import CachedArtifacts
-from nyl.kubernetes.sources.vendor import (
-    CapturedTree,
-    CapturedTrees,
-    Direct,
-    Recorder,
-    Snapshot,
-    Vendored,
-    encoded,
-    packed_entries,
-    unpacked_entries,
-)
+from nyl.kubernetes.sources.captured_trees import CapturedTree, CapturedTrees, packed_entries, unpacked_entries
+from nyl.kubernetes.sources.download_readers import Direct, Recorder, Vendored
+from nyl.kubernetes.sources.vendor import Snapshot, encoded
 from tests.support.kubernetes.charts import MemoryTree
 
 FILES = {"apps/web.yaml": "web", "apps/deep/x.yaml": "x", "charts/web/Chart.yaml": "chart", "nyl.toml": "", "z": "z"}

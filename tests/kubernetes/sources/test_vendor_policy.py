@@ -8,7 +8,8 @@ import pytest
 
 from nyl.core.diagnostics import NylError
 from nyl.kubernetes.sources.artifacts import CachedArtifacts
-from nyl.kubernetes.sources.vendor import Direct, Inspection, Recorder, Snapshot, Vendored
+from nyl.kubernetes.sources.download_readers import Direct, Inspection, Recorder, Vendored
+from nyl.kubernetes.sources.vendor import Snapshot
 from tests.support.kubernetes.charts import MemoryTree
 
 KEY = "@chart/https://charts.example.com#web@1.2.3"

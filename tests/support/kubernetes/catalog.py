@@ -4,7 +4,7 @@ from typing import Any
 
 from nyl.core.diagnostics import Location
 from nyl.core.structs import replace
-from nyl.kubernetes.catalog.applications import CatalogContext
+from nyl.kubernetes.catalog.objects import CatalogContext
 from nyl.kubernetes.model.resources import (
     ApplicationDeletionPolicy,
     ApplicationGroup,

@@ -1,0 +1,94 @@
+"""The parts that all objects of a catalog share."""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Location, NylError
+from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
+from nyl.kubernetes.model.resources import (
+    AppProjectDefinition,
+    ArgoCDInstance,
+    Cluster,
+    DeploymentTarget,
+    Destination,
+)
+
+_API_VERSION = "argoproj.io/v1alpha1"
+_FINALIZER = "resources-finalizer.argocd.argoproj.io"
+
+
+class CatalogContext(Struct, frozen=True):
+    """The target settings needed to generate Applications."""
+
+    target: DeploymentTarget
+    cluster: Cluster
+    """The destination cluster."""
+    argocd: ArgoCDInstance
+    argocd_cluster: Cluster
+    """The cluster that runs Argo CD."""
+    repository: str
+    """The URL that Argo CD reads the published tree from."""
+    values: Mapping[str, Any]
+    """The target's values merged over its Cluster's values."""
+    projects: Mapping[str, AppProjectDefinition]
+
+    def published(self, folder: str) -> dict[str, Any]:
+        """Return an Application source that recursively syncs a directory of the published tree."""
+        publication = self.target.publication
+        return {
+            "repoURL": self.repository,
+            "targetRevision": publication.revision,
+            "path": "/".join(filter(None, (publication.prefix, folder))),
+            "directory": {"recurse": True},
+        }
+
+
+def destination(cluster: Destination) -> dict[str, str]:
+    """Return the Argo CD `destination` fields for a cluster."""
+    return {"server": cluster.server} if cluster.server is not None else {"name": cluster.name or ""}
+
+
+def synthesized(kind: str, metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location) -> Manifest:
+    """Build an Argo CD object without empty metadata fields. `origin` appears in a comment in the published file."""
+    value = {
+        "apiVersion": _API_VERSION,
+        "kind": kind,
+        "metadata": {key: item for key, item in metadata.items() if item},
+        "spec": spec,
+    }
+    return Manifest(value, (f"synthesized {kind} of {origin}",), at)
+
+
+def unique_objects(manifests: Iterable[Manifest]) -> tuple[list[Manifest], list[NylError]]:
+    """Deduplicate catalog objects, and return an error for each name with conflicting contents."""
+    by_identity: dict[ObjectIdentity, Manifest] = {}
+    problems = []
+    for manifest in manifests:
+        first = by_identity.setdefault(manifest.identity, manifest)
+        if first.value != manifest.value:
+            problems.append(_conflict(first, manifest))
+    return list(by_identity.values()), problems
+
+
+def _conflict(first: Manifest, second: Manifest) -> NylError:
+    return NylError(
+        Code.CATALOG_CONFLICT,
+        f"{first.identity} is generated twice with different contents: {_origin(first)} and {_origin(second)}.",
+        "rename one of them, for example with `spec.applicationNameTemplate` in its ApplicationGroup",
+        location=second.location,
+    )
+
+
+def _origin(manifest: Manifest) -> str:
+    return f"{manifest.provenance[0]} ({manifest.location})"
+
+
+def _unique(items: Iterable[Any]) -> list[Any]:
+    unique: list[Any] = []
+    for item in items:
+        if item not in unique:
+            unique.append(item)
+    return unique

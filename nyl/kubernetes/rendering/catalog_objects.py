@@ -1,0 +1,112 @@
+"""Build the catalog of a target."""
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import partial
+from typing import Any
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError, Problems
+from nyl.git.config import shared_url
+from nyl.git.repository import checked_remote_name, project_url
+from nyl.kubernetes.catalog.applications import (
+    ApplicationNames,
+    application,
+    catalog_application,
+    namespace_application,
+)
+from nyl.kubernetes.catalog.namespaces import ManagedNamespace
+from nyl.kubernetes.catalog.objects import CatalogContext, unique_objects
+from nyl.kubernetes.catalog.overrides import customized
+from nyl.kubernetes.catalog.projects import app_project
+from nyl.kubernetes.catalog.sync_options import with_matching_diff
+from nyl.kubernetes.declared.group_releases import GroupRelease
+from nyl.kubernetes.model.manifests import Manifest
+from nyl.kubernetes.model.resources import ReleaseAddress, SyncDefaults
+from nyl.kubernetes.rendering.plan import TargetPlan
+from nyl.kubernetes.rendering.previews import without_protection
+
+_Overrides = Mapping[ReleaseAddress, Mapping[str, Any]]
+
+
+def _catalog_objects(
+    plan: TargetPlan, overrides: _Overrides, managed: Collection[ManagedNamespace], problems: Problems
+) -> list[Manifest]:
+    """Build the catalog objects, applying each Release's `applicationOverride`. Add errors to `problems`."""
+    try:
+        context = _catalog_context(plan)
+    except NylError as error:
+        problems.add(error)
+        return []
+    manifests = []
+    for build in _catalog_builders(plan, context, overrides, managed):
+        try:
+            manifest = build()
+        except NylError as error:
+            problems.add(error)
+            continue
+        if manifest is not None:
+            # Argo CD must be able to delete a preview's objects without a confirmation.
+            is_preview = bool(context.target.copy_of)
+            manifests.append(without_protection(manifest) if is_preview else manifest)
+    objects, conflicts = unique_objects(manifests)
+    for conflict in conflicts:
+        problems.add(conflict)
+    return objects
+
+
+def _catalog_context(plan: TargetPlan) -> CatalogContext:
+    """Build the catalog context. Raises NYL-REPOSITORY-UNKNOWN if the publication has no URL."""
+    target = plan.target
+    declarations = plan.session.declarations
+    return CatalogContext(
+        target=target.target,
+        cluster=target.cluster,
+        argocd=target.argocd,
+        argocd_cluster=declarations.clusters[target.argocd_cluster],
+        repository=_repository_url(plan),
+        values=target.values,
+        projects=declarations.projects,
+    )
+
+
+def _repository_url(plan: TargetPlan) -> str:
+    publication = plan.target.target.publication
+    if publication.repository is not None:
+        return publication.repository.url
+    origin_url = project_url(plan.session.repository)
+    if origin_url is not None:
+        return shared_url(origin_url)
+    checked_remote_name(plan.session.repository)  # raises a more specific error if the remote is only ambiguous
+    location = plan.target.target.location
+    raise NylError(
+        Code.REPOSITORY_UNKNOWN,
+        f"{location}: cannot determine the repository URL for Argo CD: DeploymentTarget {plan.target.name} publishes "
+        "to the project's repository, which has no remote.",
+        "set `spec.publication.repositoryRef` to a GitRepository, or run `git remote add origin <url>`",
+        location=location,
+    )
+
+
+def _catalog_builders(
+    plan: TargetPlan, context: CatalogContext, overrides: _Overrides, managed: Collection[ManagedNamespace]
+) -> Iterator[Callable[[], Manifest | None]]:
+    """Yield a function that builds each catalog object, so that the caller can continue after one of them raises."""
+    names = ApplicationNames(plan.target.context)
+    for group in plan.groups.values():
+        yield partial(app_project, context, group)
+    for address, release in plan.releases.items():
+        yield partial(_application, context, names, release, overrides[address])
+    for namespace in managed:
+        if namespace.owner is None:
+            yield partial(namespace_application, context, namespace.group, namespace.name)
+    yield partial(catalog_application, context)
+
+
+def _application(
+    context: CatalogContext, names: ApplicationNames, release: GroupRelease, override: Mapping[str, Any]
+) -> Manifest:
+    group = release.group
+    document = release.document
+    manifest = application(context, group, document, names.of(group, document), release.destination or "")
+    manifest = customized(manifest, override, group, document.location)
+    return with_matching_diff(manifest) if group.sync_defaults is SyncDefaults.SERVER_SIDE else manifest

@@ -1,0 +1,133 @@
+"""Serve a rendering's downloads from the vendor snapshot."""
+
+import hashlib
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.kubernetes.sources.artifacts import Artifacts, title_of
+from nyl.kubernetes.sources.vendor import Snapshot
+
+
+@dataclass(frozen=True)
+class Direct:
+    """Fetches every artifact, without a cache or snapshot."""
+
+    def digest(self, key: str) -> str | None:
+        """Return None, because no artifacts are stored."""
+        return None
+
+    def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
+        """Fetch the artifact."""
+        return fetch()
+
+
+class Vendored(Struct, frozen=True):
+    """Reads artifacts from the snapshot, falling back to `elsewhere`."""
+
+    snapshot: Snapshot
+    elsewhere: Artifacts | None
+    """The download cache. None if `vendor.mode` is `required`, which forbids downloads."""
+
+    def digest(self, key: str) -> str | None:
+        """Return the digest from the snapshot or the fallback."""
+        vendored = self.snapshot.entries.get(key)
+        if vendored or self.elsewhere is None:
+            return vendored
+        return self.elsewhere.digest(key)
+
+    def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
+        """Read an artifact. Raises NYL-VENDOR-CORRUPT, and NYL-VENDOR-MISSING if there is no fallback."""
+        vendored = self.snapshot.get(key)
+        if vendored is not None:
+            return vendored
+        if self.elsewhere is None:
+            message = (
+                f"{title_of(key)} is not in the vendor directory {self.snapshot.folder}, and `vendor.mode` is "
+                "`required`."
+            )
+            raise NylError(Code.VENDOR_MISSING, message, "run `nyl vendor` and commit the result")
+        return self.elsewhere.read(key, fetch)
+
+
+@dataclass
+class Recorder:
+    """Records every artifact used during rendering. Thread-safe."""
+
+    known: Snapshot
+    """The previous snapshot, which is reused unless `is_refreshing` is set."""
+    elsewhere: Artifacts
+    """The download cache, for artifacts that the previous snapshot does not provide."""
+    is_refreshing: bool = False
+    found: dict[str, bytes] = field(default_factory=dict)
+    """The content of each recorded artifact, by key."""
+    _lock: threading.Lock = field(default_factory=threading.Lock)
+
+    def digest(self, key: str) -> str | None:
+        """Return None to force a `read` of every artifact."""
+        return None
+
+    def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
+        """Read and record an artifact from the previous snapshot or the fallback."""
+        with self._lock:
+            content = self.found.get(key)
+        if content is None:
+            content = self._read_previous(key)
+            if content is None:
+                content = self.elsewhere.read(key, fetch)
+            with self._lock:
+                self.found[key] = content
+        return content
+
+    @property
+    def digests(self) -> dict[str, str]:
+        """Key -> hex SHA-256 of every recorded artifact."""
+        with self._lock:
+            return {key: hashlib.sha256(data).hexdigest() for key, data in self.found.items()}
+
+    def _read_previous(self, key: str) -> bytes | None:
+        if self.is_refreshing:
+            return None
+        try:
+            return self.known.get(key)
+        except NylError as error:
+            if error.diagnostic.code is Code.VENDOR_CORRUPT:
+                return None  # Fetch corrupt artifacts again.
+            raise
+
+
+@dataclass
+class Inspection:
+    """Records which artifacts a snapshot provides and lacks, without fetching. Thread-safe."""
+
+    snapshot: Snapshot
+    elsewhere: Artifacts
+    """The download cache, used offline. With it, rendering can continue past a missing artifact."""
+    used: set[str] = field(default_factory=set)
+    missing: set[str] = field(default_factory=set)
+    _lock: threading.Lock = field(default_factory=threading.Lock)
+
+    def digest(self, key: str) -> str | None:
+        """Return None to force a `read` of every artifact."""
+        return None
+
+    def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
+        """Read an artifact. Raises NYL-VENDOR-MISSING if it is neither vendored nor cached."""
+        vendored = self.snapshot.get(key)
+        with self._lock:
+            (self.used if vendored is not None else self.missing).add(key)
+        if vendored is not None:
+            return vendored
+        try:
+            return self.elsewhere.read(key, _no_fetch)
+        except NylError:
+            message = f"{title_of(key)} is not in the vendor directory {self.snapshot.folder}."
+            raise NylError(Code.VENDOR_MISSING, message, "run `nyl vendor` and commit the result") from None
+
+
+def _no_fetch() -> bytes:
+    raise NylError(Code.VENDOR_MISSING, "Downloads are disabled during this check.", "run `nyl vendor`")
