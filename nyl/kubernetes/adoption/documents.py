@@ -18,7 +18,7 @@ from nyl.core.yaml.writer import write
 from nyl.kubernetes.adoption.applications import Application, NotConvertible
 from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.catalog.applications import finalizers
-from nyl.kubernetes.catalog.sync_options import merged_options
+from nyl.kubernetes.catalog.options import merged_options
 from nyl.kubernetes.model.resources import ApplicationDeletionPolicy, ResourcePolicy, SyncDefaults
 from nyl.project.parsing.envelopes import has_template_tags
 from nyl.project.parsing.values import rendered_schema

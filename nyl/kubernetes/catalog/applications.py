@@ -1,14 +1,15 @@
-"""Generate the catalog: the Argo CD Applications and AppProjects that deploy a target's rendered manifests.
+"""Generate the Argo CD Applications that deploy the manifests of a DeploymentTarget ("target").
 
-A target publishes groups of Releases to a Git branch, for one cluster. The catalog is a directory on that branch with:
+Each Application syncs one directory of the manifests that the target publishes to Git. For the target `prod`:
 
-- an `application` for each Release, named by `ApplicationNames`, which syncs the Release's directory;
-- a `namespace_application` for each Namespace whose owner is `Dedicated`, and thus not a Release;
-- an `app_project` for each group whose AppProject nyl manages;
-- the `catalog_application`, a parent that syncs the catalog directory, including its own manifest.
+| Function | Application | Directory |
+| --- | --- | --- |
+| `application` | `web`, for the Release `web` in the group `platform` | `platform/web` |
+| `namespace_application` | `prod-namespace-shop`, for a Namespace that no Release owns | `_nyl/namespaces/shop` |
+| `catalog_application` | `prod-catalog`, the parent of the others | `_nyl/catalog` |
 
-The caller applies each Release's overrides, and then `with_matching_diff` if the group defaults to server-side apply.
-Finally, `unique_objects` removes duplicates, such as an AppProject that two groups share.
+The last directory is the *catalog*. It contains the manifests of all these Applications, including the parent's own.
+A Release's Application gets its name from `ApplicationNames`, before the call of `application`.
 """
 
 import re
@@ -17,9 +18,9 @@ from typing import TYPE_CHECKING, Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.kubernetes.catalog.objects import _FINALIZER, CatalogContext, destination, synthesized
-from nyl.kubernetes.catalog.projects import project_name
-from nyl.kubernetes.catalog.sync_options import merged_options, policy_options, with_options
+from nyl.kubernetes.catalog.app_projects import project_name
+from nyl.kubernetes.catalog.objects import RESOURCES_FINALIZER, CatalogContext, argocd_object, destination
+from nyl.kubernetes.catalog.options import merged_options, policy_options, with_options
 from nyl.kubernetes.model.layout import CATALOG_FOLDER, dedicated_folder, release_folder
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import (
@@ -43,12 +44,12 @@ _SYNC_OPTIONS = {
     SyncDefaults.ARGOCD: ("ApplyOutOfSyncOnly=false", "ServerSideApply=false"),
 }
 _FINALIZERS = {
-    ApplicationDeletionPolicy.FOREGROUND: [_FINALIZER],
-    ApplicationDeletionPolicy.BACKGROUND: [f"{_FINALIZER}/background"],
+    ApplicationDeletionPolicy.FOREGROUND: [RESOURCES_FINALIZER],
+    ApplicationDeletionPolicy.BACKGROUND: [f"{RESOURCES_FINALIZER}/background"],
     ApplicationDeletionPolicy.ORPHAN: [],
 }
-_NAME = re.compile(r"(?=.{1,253}\Z)[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*")
-_AUTOMATED = {"automated": {"prune": True, "selfHeal": True}}
+_DNS_SUBDOMAIN = re.compile(r"(?=.{1,253}\Z)[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*")
+_DEFAULT_CATALOG_SYNC_POLICY = {"automated": {"prune": True, "selfHeal": True}}
 
 
 def application(
@@ -58,15 +59,15 @@ def application(
     folder = release_folder(group.output_path, release.name)
     origin = f"Release {group.name}/{release.name}"
     metadata, spec = _metadata_and_spec(context, group, name, folder, namespace)
-    return synthesized("Application", metadata, spec, origin, release.location)
+    return argocd_object("Application", metadata, spec, origin, release.location)
 
 
 def namespace_application(context: CatalogContext, group: ApplicationGroup, namespace: str) -> Manifest:
-    """Build a `Dedicated` Namespace's Application with the group's policies. Raises NYL-RESOURCE-INVALID."""
+    """Build the Application that syncs only a Namespace, with the group's policies. Raises NYL-RESOURCE-INVALID."""
     subject = f"the Application of Namespace {namespace}"
     name = checked_name(f"{context.target.name}-namespace-{namespace}", subject, group.location)
     metadata, spec = _metadata_and_spec(context, group, name, dedicated_folder(namespace), namespace)
-    return synthesized("Application", metadata, spec, f"Namespace {namespace}", group.location)
+    return argocd_object("Application", metadata, spec, f"Namespace {namespace}", group.location)
 
 
 def _metadata_and_spec(
@@ -81,7 +82,7 @@ def _metadata_and_spec(
     }
     spec = {
         "project": project_name(context, group),
-        "source": context.published(folder),
+        "source": context.application_source(folder),
         "destination": {**destination(context.cluster.destination), "namespace": namespace},
         "syncPolicy": _sync_policy(group.sync_policy, group.sync_defaults),
     }
@@ -96,8 +97,8 @@ def _sync_policy(declared: Mapping[str, Any], defaults: SyncDefaults = SyncDefau
 def catalog_application(context: CatalogContext) -> Manifest | None:
     """Build the parent Application, which syncs the catalog including itself. Return None if it is disabled.
 
-    Target settings override the instance defaults per key; labels and annotations are merged. Raises
-    NYL-RESOURCE-INVALID for an invalid name.
+    The target's settings override the ArgoCDInstance's defaults per key, but labels and annotations are merged.
+    Raises NYL-RESOURCE-INVALID for an invalid name.
     """
     target = context.target
     argocd = context.argocd
@@ -109,34 +110,38 @@ def catalog_application(context: CatalogContext) -> Manifest | None:
     # `Orphan` adds no finalizer. This Application is one of its own resources, so with a finalizer, deleting it would
     # delete every workload and then wait for its own deletion.
     deletion = ApplicationDeletionPolicy(settings.get("applicationDeletionPolicy", ApplicationDeletionPolicy.ORPHAN))
+    annotations = _merge_field("annotations", argocd.catalog_defaults, target.catalog)
     metadata = {
         "name": checked_name(name, f"the catalog Application of DeploymentTarget {target.name}", target.location),
         "namespace": argocd.namespace,
         "labels": _merge_field("labels", argocd.catalog_defaults, target.catalog),
-        "annotations": with_options(
-            _merge_field("annotations", argocd.catalog_defaults, target.catalog), policy_options(Prune=prune_policy)
-        ),
+        "annotations": with_options(annotations, policy_options(Prune=prune_policy)),
         "finalizers": finalizers(deletion),
     }
     spec = {
         "project": settings.get("project") or "default",
-        "source": context.published(CATALOG_FOLDER),
+        "source": context.application_source(CATALOG_FOLDER),
         "destination": {**destination(context.argocd_cluster.destination), "namespace": argocd.namespace},
-        "syncPolicy": _sync_policy(settings.get("syncPolicy", _AUTOMATED) or {}),
+        "syncPolicy": _sync_policy(settings.get("syncPolicy", _DEFAULT_CATALOG_SYNC_POLICY) or {}),
     }
-    return synthesized("Application", metadata, spec, f"the catalog of DeploymentTarget {target.name}", target.location)
+    return argocd_object(
+        "Application", metadata, spec, f"the catalog of DeploymentTarget {target.name}", target.location
+    )
 
 
 def catalog_name(target: DeploymentTarget, argocd: ArgoCDInstance) -> str | None:
     """Return the catalog Application's name, or None if it is disabled."""
     settings = _catalog_settings(target, argocd)
-    return str(settings.get("name") or f"{target.name}-catalog") if settings.get("enabled", True) else None
+    if not settings.get("enabled", True):
+        return None
+    return str(settings.get("name") or f"{target.name}-catalog")
 
 
 def catalog_prunes(target: DeploymentTarget, argocd: ArgoCDInstance) -> bool:
     """Check whether the catalog Application is enabled and prunes automatically."""
     settings = _catalog_settings(target, argocd)
-    automated = (settings.get("syncPolicy", _AUTOMATED) or {}).get("automated") or {}
+    sync_policy = settings.get("syncPolicy", _DEFAULT_CATALOG_SYNC_POLICY) or {}
+    automated = sync_policy.get("automated") or {}
     return bool(settings.get("enabled", True) and automated.get("prune") and automated.get("enabled", True))
 
 
@@ -197,7 +202,7 @@ class ApplicationNames:
 
 def checked_name(name: str, what: str, location: Location | None) -> str:
     """Return the name if it is a valid Kubernetes object name. Raises NYL-RESOURCE-INVALID."""
-    if _NAME.fullmatch(name):
+    if _DNS_SUBDOMAIN.fullmatch(name):
         return name
     raise NylError(
         Code.RESOURCE_INVALID,

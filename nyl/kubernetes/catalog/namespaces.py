@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
-from nyl.kubernetes.catalog.sync_options import COMPARE_OPTIONS, policy_options, with_options
+from nyl.kubernetes.catalog.options import COMPARE_OPTIONS, policy_options, with_options
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import (
     ApplicationGroup,

@@ -1,4 +1,8 @@
-"""The parts that all objects of a catalog share."""
+"""Build and deduplicate the objects of a *catalog*: the Argo CD Applications and AppProjects of a DeploymentTarget.
+
+`applications.py` and `app_projects.py` compute each metadata and spec from a `CatalogContext`, and pass them to
+`argocd_object`. Two ApplicationGroups may generate the same AppProject, so `unique_objects` finally removes duplicates.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -16,12 +20,13 @@ from nyl.kubernetes.model.resources import (
     Destination,
 )
 
-_API_VERSION = "argoproj.io/v1alpha1"
-_FINALIZER = "resources-finalizer.argocd.argoproj.io"
+ARGOCD_API_VERSION = "argoproj.io/v1alpha1"
+RESOURCES_FINALIZER = "resources-finalizer.argocd.argoproj.io"
+"""Makes Argo CD finish deleting an object's resources before the object itself disappears."""
 
 
 class CatalogContext(Struct, frozen=True):
-    """The target settings needed to generate Applications."""
+    """The settings of a DeploymentTarget that its Applications and AppProjects depend on."""
 
     target: DeploymentTarget
     cluster: Cluster
@@ -35,7 +40,7 @@ class CatalogContext(Struct, frozen=True):
     """The target's values merged over its Cluster's values."""
     projects: Mapping[str, AppProjectDefinition]
 
-    def published(self, folder: str) -> dict[str, Any]:
+    def application_source(self, folder: str) -> dict[str, Any]:
         """Return an Application source that recursively syncs a directory of the published tree."""
         publication = self.target.publication
         return {
@@ -51,10 +56,12 @@ def destination(cluster: Destination) -> dict[str, str]:
     return {"server": cluster.server} if cluster.server is not None else {"name": cluster.name or ""}
 
 
-def synthesized(kind: str, metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location) -> Manifest:
+def argocd_object(
+    kind: str, metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location
+) -> Manifest:
     """Build an Argo CD object without empty metadata fields. `origin` appears in a comment in the published file."""
     value = {
-        "apiVersion": _API_VERSION,
+        "apiVersion": ARGOCD_API_VERSION,
         "kind": kind,
         "metadata": {key: item for key, item in metadata.items() if item},
         "spec": spec,
@@ -65,12 +72,12 @@ def synthesized(kind: str, metadata: Mapping[str, Any], spec: Mapping[str, Any],
 def unique_objects(manifests: Iterable[Manifest]) -> tuple[list[Manifest], list[NylError]]:
     """Deduplicate catalog objects, and return an error for each name with conflicting contents."""
     by_identity: dict[ObjectIdentity, Manifest] = {}
-    problems = []
+    conflicts = []
     for manifest in manifests:
         first = by_identity.setdefault(manifest.identity, manifest)
         if first.value != manifest.value:
-            problems.append(_conflict(first, manifest))
-    return list(by_identity.values()), problems
+            conflicts.append(_conflict(first, manifest))
+    return list(by_identity.values()), conflicts
 
 
 def _conflict(first: Manifest, second: Manifest) -> NylError:
@@ -86,7 +93,8 @@ def _origin(manifest: Manifest) -> str:
     return f"{manifest.provenance[0]} ({manifest.location})"
 
 
-def _unique(items: Iterable[Any]) -> list[Any]:
+def without_repeats(items: Iterable[Any]) -> list[Any]:
+    """Return the first of each set of equal items, which need not be hashable."""
     unique: list[Any] = []
     for item in items:
         if item not in unique:

@@ -19,7 +19,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
 from nyl.core.structs import replace
-from nyl.kubernetes.catalog.sync_options import merged_options
+from nyl.kubernetes.catalog.options import merged_options
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import ApplicationGroup, ReleaseCustomization
 

@@ -19,10 +19,10 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
 from nyl.core.structs import replace
 from nyl.git.config import shared_url
+from nyl.kubernetes.catalog.app_projects import app_project
 from nyl.kubernetes.catalog.applications import ApplicationNames, application, catalog_name
 from nyl.kubernetes.catalog.objects import CatalogContext
 from nyl.kubernetes.catalog.overrides import permission_warnings
-from nyl.kubernetes.catalog.projects import app_project
 from nyl.kubernetes.declared.declarations import Declarations, collect_declarations
 from nyl.kubernetes.declared.group_releases import GroupRelease, empty_groups, empty_selector, group_releases
 from nyl.kubernetes.declared.groups import render_groups

@@ -31,7 +31,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
-from nyl.kubernetes.catalog.sync_options import ANNOTATION
+from nyl.kubernetes.catalog.options import SYNC_OPTIONS
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.declared.targets import ClusterRoute, SharedContext
 from nyl.kubernetes.model.layout import ObjectKey
@@ -43,7 +43,7 @@ from nyl.kubernetes.publication.publish import update_warnings
 from nyl.kubernetes.publication.removals import OtherUsers, is_lost, move_warnings, namespace_errors
 from nyl.kubernetes.publication.tree_update import TreeUpdate
 
-_KEEP = f"`{ANNOTATION}: Prune=false,Delete=false`"
+_KEEP = f"`{SYNC_OPTIONS}: Prune=false,Delete=false`"
 _ORPHAN = "`applicationDeletionPolicy: Orphan`"
 _KEEP_VOLUMES = (
     f"; if the group is already deployed, first publish the annotation {_KEEP} on its volumes and "

@@ -22,8 +22,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
+from nyl.kubernetes.catalog.options import SYNC_OPTIONS
 from nyl.kubernetes.catalog.overrides import violations
-from nyl.kubernetes.catalog.sync_options import ANNOTATION
 from nyl.kubernetes.model.layout import PLACEHOLDER
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.publication.applications import (
@@ -246,7 +246,7 @@ def _used_namespaces(
             f"{namespace.identity} leaves Application {application}. Deleting it also deletes the objects and volumes "
             f"that {enumerated(users)} {'has' if len(users) == 1 else 'have'} in it.",
             "restore the Namespace and publish it with the group's `spec.namespace.policy: Retain`, or with "
-            f"`{ANNOTATION}: Prune=false,Delete=false` if a Release defines it; remove it after the next sync",
+            f"`{SYNC_OPTIONS}: Prune=false,Delete=false` if a Release defines it; remove it after the next sync",
         )
         if successor:
             prunes_automatically = "prune" in (successor.automated or ())
@@ -371,7 +371,7 @@ def _move_warning(
 ) -> Diagnostic:
     if remains:
         risk = f"syncs {old_owner.name} with pruning"
-        protection = f"the annotation `{ANNOTATION}: Prune=false` on these objects"
+        protection = f"the annotation `{SYNC_OPTIONS}: Prune=false` on these objects"
         if any(identity.kind == "Namespace" for identity in objects):
             protection += " (for a generated Namespace, the group's `spec.namespace.policy: Retain`)"
     else:

@@ -6,11 +6,9 @@
 
 A tree can also have state files, which contain values for the inputs of Releases.
 
-`TreeAssembly.tree` is the entry point. It generates the Namespaces and the catalog, raises errors for conflicts between
-Releases, and warns about manifests that would not reach the cluster. It needs only each file's `FileFacts`: its hashes,
-the object in it, and its source line. `CompiledContents` reads the contents on demand.
-
-A kind has an *unknown scope* if it is neither built in nor defined by a CRD, so that it may or may not be namespaced.
+`TreeAssembly.tree` generates the Namespaces and the catalog, checks the list of all files for conflicts, and collects
+the warnings. It needs only each file's `FileFacts`: its hashes, the object in it, and its source line. The contents of
+the Releases' files are read later and on demand, through `CompiledContents`.
 """
 
 import hashlib
@@ -37,14 +35,14 @@ from nyl.kubernetes.model.layout import (
 from nyl.kubernetes.model.manifests import Manifest, digest_of
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree, path_collisions
-from nyl.kubernetes.rendering.catalog_objects import _catalog_objects
+from nyl.kubernetes.rendering.catalog_objects import catalog_objects
 from nyl.kubernetes.rendering.plan import TargetPlan
 from nyl.kubernetes.rendering.release_conflicts import check_folders, check_includes, check_objects
 from nyl.kubernetes.rendering.tree_warnings import (
-    _argocd_warnings,
-    _kinds_of_unknown_scope,
-    _unused_manifests,
+    argocd_warnings,
+    kinds_of_unknown_scope,
     unknown_kinds,
+    unused_manifests,
 )
 from nyl.kubernetes.sources.artifacts import LINK
 from nyl.kubernetes.sources.filtered_files import unfiltered_warnings
@@ -58,8 +56,13 @@ class ReleaseBytes(Struct, frozen=True):
     read: Callable[[], bytes]
 
 
+class _File(Struct, frozen=True):
+    facts: FileFacts
+    content: bytes
+
+
 class TreeAssembly(Struct, frozen=True):
-    """The parts of a target's tree."""
+    """The parts of a tree. `plan` has the target's declared Releases, and `releases` what each of them rendered."""
 
     plan: TargetPlan
     inputs: ResolvedInputs
@@ -72,7 +75,7 @@ class TreeAssembly(Struct, frozen=True):
         extra_files = self._extra_files(generated)
         check_folders(self.plan, problems)
         check_includes(self.plan, self.releases, problems)
-        files = [*self._release_files(), *((path, facts) for path, (facts, _) in extra_files.items())]
+        files = [*self._release_files(), *((path, file.facts) for path, file in extra_files.items())]
         check_objects(files, problems, dict(self._default_namespaces()))
         for problem in path_collisions(files):
             problems.add(problem)
@@ -83,16 +86,16 @@ class TreeAssembly(Struct, frozen=True):
             target=target.target,
             cluster=target.cluster,
             files=dict(sorted(files)),
-            contents=CompiledContents({path: content for path, (_, content) in extra_files.items()}, contents),
+            contents=CompiledContents({path: file.content for path, file in extra_files.items()}, contents),
             inputs=dict(sorted({**source_digests, **self.inputs.provenance}.items())),
             commit=self.plan.session.commit,
             releases=len(self.releases),
             read_state=self.inputs.read_state,
             suspended_state=self.inputs.suspended_state,
             warnings=(
-                *self._warnings(),
-                *_argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
-                *_unused_manifests(self.plan, source_digests.keys() | self.inputs.provenance.keys()),
+                *self._rendering_warnings(),
+                *argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
+                *unused_manifests(self.plan, source_digests.keys() | self.inputs.provenance.keys()),
                 *unfiltered_warnings(self.plan.session.unfiltered),
             ),
             project=self.plan.session.identity,
@@ -100,14 +103,14 @@ class TreeAssembly(Struct, frozen=True):
             missing_sources=self.plan.missing_sources,
         )
 
-    def _extra_files(self, generated: Mapping[str, Manifest]) -> dict[str, tuple[FileFacts, bytes]]:
+    def _extra_files(self, generated: Mapping[str, Manifest]) -> dict[str, _File]:
         """Return the files that no Release renders: the `generated` objects, state files and placeholders."""
         files = _serialize_objects(cache=self.plan.session.known, manifests=generated)
         for state_file in self.inputs.state_files:
-            files[state_file.path] = content_facts(state_file.content), state_file.content
+            files[state_file.path] = _File(content_facts(state_file.content), state_file.content)
         # Argo CD cannot sync an Application whose directory is missing, so an empty one gets a `.gitkeep`.
         for folder in self._empty_folders(generated):
-            files[f"{folder}/{PLACEHOLDER}"] = content_facts(b""), b""
+            files[f"{folder}/{PLACEHOLDER}"] = _File(content_facts(b""), b"")
         return files
 
     def _release_files(self) -> Iterator[tuple[str, FileFacts]]:
@@ -123,9 +126,9 @@ class TreeAssembly(Struct, frozen=True):
                 yield folder
 
     def _default_namespaces(self) -> Iterator[tuple[str, str]]:
-        """Yield the path of each object of unknown scope, and the namespace that Argo CD would default it to."""
+        """Yield the path of each object that may or may not be namespaced, and the namespace that it would get."""
         for address, release in self.releases.items():
-            unknown = _kinds_of_unknown_scope([release])
+            unknown = kinds_of_unknown_scope([release])
             if not unknown:
                 continue
             for path, facts in release.files.items():
@@ -135,10 +138,11 @@ class TreeAssembly(Struct, frozen=True):
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
-        # With the name `dev`, a fix writes `shop-dev` as `shop-{{ target.metadata.name }}`, which previews match too.
+        # Errors suggest a namespace to declare. Given the target's name `dev`, they suggest
+        # `shop-{{ target.metadata.name }}` in place of `shop-dev`, which also works for previews.
         name_for_fixes = self.plan.target.name if has_previews else None
         try:
-            managed = managed_namespaces(self.users(), self.plan.groups, name_for_fixes)
+            managed = managed_namespaces(self.namespace_users(), self.plan.groups, name_for_fixes)
         except NylError as error:
             problems.add(error)
             managed = ()
@@ -146,14 +150,15 @@ class TreeAssembly(Struct, frozen=True):
             manifest = namespace.manifest()
             yield f"{self._folder_of(namespace)}/{manifest_path(manifest.identity)}", manifest
         overrides = {address: release.spec.application_override for address, release in self.releases.items()}
-        for manifest in _catalog_objects(self.plan, overrides, managed, problems):
+        for manifest in catalog_objects(self.plan, overrides, managed, problems):
             yield catalog_path(manifest.identity), manifest
 
-    def users(self) -> Iterator[NamespaceUser]:
+    def namespace_users(self) -> Iterator[NamespaceUser]:
         """Yield, for each Release, the namespaces that it deploys to and the Namespace objects that it defines."""
         for address, planned in self.plan.releases.items():
             release = self.releases[address]
-            namespaces = (*filter(None, (planned.destination,)), *release.spec.additional_namespaces)
+            destination = (planned.destination,) if planned.destination else ()
+            namespaces = (*destination, *release.spec.additional_namespaces)
             authored = authored_namespaces((facts.identity, facts.origin) for facts in release.files.values())
             yield NamespaceUser(address, planned.group, planned.document.location, namespaces, dict(authored))
 
@@ -181,13 +186,10 @@ class TreeAssembly(Struct, frozen=True):
         check_sources(local_files, problems)
         return {**local_files, **other_files}
 
-    def _warnings(self) -> tuple[Diagnostic, ...]:
+    def _rendering_warnings(self) -> tuple[Diagnostic, ...]:
         release_warnings = (warning for release in self.releases.values() for warning in release.warnings)
-        return tuple(
-            dict.fromkeys(
-                (*self.plan.warnings, *self.inputs.warnings, *release_warnings, *unknown_kinds(self.releases.values()))
-            )
-        )
+        kind_warnings = unknown_kinds(self.releases.values())
+        return tuple(dict.fromkeys((*self.plan.warnings, *self.inputs.warnings, *release_warnings, *kind_warnings)))
 
 
 class CompiledContents:
@@ -201,13 +203,13 @@ class CompiledContents:
     def read_many(self, paths: Collection[str]) -> Mapping[str, bytes]:
         """Return file contents. Raises KeyError for a path that is not in the tree."""
         contents: dict[str, bytes] = {}
-        wanted: dict[str, list[str]] = {}
+        paths_by_folder: dict[str, list[str]] = {}
         for path in paths:
             if path in self._others:
                 contents[path] = self._others[path]
             else:
-                wanted.setdefault(self._folder_of(path), []).append(path)
-        for folder, release_paths in wanted.items():
+                paths_by_folder.setdefault(self._folder_of(path), []).append(path)
+        for folder, release_paths in paths_by_folder.items():
             contents.update(self._read_release(self._releases[folder], release_paths))
         return contents
 
@@ -220,13 +222,14 @@ class CompiledContents:
 
     @staticmethod
     def _read_release(source: ReleaseBytes, paths: Collection[str]) -> dict[str, bytes]:
+        """Cut the files at `paths` out of the Release's concatenated contents."""
         data = source.read()
         offset = 0
         ranges = {}
         for path, size in zip(source.release.files, source.release.sizes, strict=True):
-            ranges[f"{source.folder}/{path}"] = (offset, offset + size)
+            ranges[f"{source.folder}/{path}"] = slice(offset, offset + size)
             offset += size
-        return {path: data[slice(*ranges[path])] for path in paths}
+        return {path: data[ranges[path]] for path in paths}
 
 
 def check_sources(sources: Iterable[str], problems: Problems) -> None:
@@ -238,8 +241,8 @@ def check_sources(sources: Iterable[str], problems: Problems) -> None:
             problems.add(problem)
 
 
-def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[str, tuple[FileFacts, bytes]]:
-    """Return the metadata and YAML of generated objects by path. The YAML is cached."""
+def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[str, _File]:
+    """Return the file of each generated object, by path. The YAML is cached."""
     keys = {path: digest_of([manifest.value, manifest.provenance]) for path, manifest in manifests.items()}
     table = CacheTable[bytes](cache, "written-objects", f"{__version__}/1", bytes)
     cached = table.get_many(keys.values())
@@ -250,4 +253,5 @@ def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[
         fresh = {keys[path]: manifest_bytes(manifest) for path, manifest in missing.items()}
         table.put_many(fresh)
         cached.update(fresh)
-    return {path: (file_facts(item, cached[keys[path]]), cached[keys[path]]) for path, item in manifests.items()}
+    contents = {path: cached[key] for path, key in keys.items()}
+    return {path: _File(file_facts(manifests[path], content), content) for path, content in contents.items()}

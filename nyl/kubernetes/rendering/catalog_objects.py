@@ -1,4 +1,14 @@
-"""Build the catalog of a target."""
+"""List all objects in the *catalog* of a DeploymentTarget: the Argo CD objects that deploy its manifests.
+
+For a target whose group `platform` has the Release `web`, `catalog_objects` builds, in this order:
+
+1. the AppProject of `platform`, if nyl manages it;
+2. the Application `web`, with the Release's `applicationOverride`;
+3. an Application for each generated Namespace that no Release owns;
+4. the parent Application, which syncs the catalog itself.
+
+An error in one object does not stop the others, so that the user sees all errors at once.
+"""
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
@@ -8,6 +18,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.git.config import shared_url
 from nyl.git.repository import checked_remote_name, project_url
+from nyl.kubernetes.catalog.app_projects import app_project
 from nyl.kubernetes.catalog.applications import (
     ApplicationNames,
     application,
@@ -16,9 +27,8 @@ from nyl.kubernetes.catalog.applications import (
 )
 from nyl.kubernetes.catalog.namespaces import ManagedNamespace
 from nyl.kubernetes.catalog.objects import CatalogContext, unique_objects
+from nyl.kubernetes.catalog.options import with_matching_diff
 from nyl.kubernetes.catalog.overrides import customized
-from nyl.kubernetes.catalog.projects import app_project
-from nyl.kubernetes.catalog.sync_options import with_matching_diff
 from nyl.kubernetes.declared.group_releases import GroupRelease
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import ReleaseAddress, SyncDefaults
@@ -26,12 +36,13 @@ from nyl.kubernetes.rendering.plan import TargetPlan
 from nyl.kubernetes.rendering.previews import without_protection
 
 _Overrides = Mapping[ReleaseAddress, Mapping[str, Any]]
+"""The `spec.applicationOverride` of each Release."""
 
 
-def _catalog_objects(
+def catalog_objects(
     plan: TargetPlan, overrides: _Overrides, managed: Collection[ManagedNamespace], problems: Problems
 ) -> list[Manifest]:
-    """Build the catalog objects, applying each Release's `applicationOverride`. Add errors to `problems`."""
+    """Build the catalog, and add any errors to `problems`. `managed` are the Namespaces that nyl generates."""
     try:
         context = _catalog_context(plan)
     except NylError as error:
@@ -54,6 +65,31 @@ def _catalog_objects(
     return objects
 
 
+def _catalog_builders(
+    plan: TargetPlan, context: CatalogContext, overrides: _Overrides, managed: Collection[ManagedNamespace]
+) -> Iterator[Callable[[], Manifest | None]]:
+    """Yield a function that builds each catalog object, so that the caller can continue after one of them raises."""
+    names = ApplicationNames(plan.target.context)
+    for group in plan.groups.values():
+        yield partial(app_project, context, group)
+    for address, release in plan.releases.items():
+        yield partial(_release_application, context, names, release, overrides[address])
+    for namespace in managed:
+        if namespace.owner is None:
+            yield partial(namespace_application, context, namespace.group, namespace.name)
+    yield partial(catalog_application, context)
+
+
+def _release_application(
+    context: CatalogContext, names: ApplicationNames, release: GroupRelease, override: Mapping[str, Any]
+) -> Manifest:
+    group = release.group
+    document = release.document
+    manifest = application(context, group, document, names.of(group, document), release.destination or "")
+    manifest = customized(manifest, override, group, document.location)
+    return with_matching_diff(manifest) if group.sync_defaults is SyncDefaults.SERVER_SIDE else manifest
+
+
 def _catalog_context(plan: TargetPlan) -> CatalogContext:
     """Build the catalog context. Raises NYL-REPOSITORY-UNKNOWN if the publication has no URL."""
     target = plan.target
@@ -70,6 +106,7 @@ def _catalog_context(plan: TargetPlan) -> CatalogContext:
 
 
 def _repository_url(plan: TargetPlan) -> str:
+    """Return the URL from which Argo CD reads the manifests: the target's repository, or else the project's."""
     publication = plan.target.target.publication
     if publication.repository is not None:
         return publication.repository.url
@@ -85,28 +122,3 @@ def _repository_url(plan: TargetPlan) -> str:
         "set `spec.publication.repositoryRef` to a GitRepository, or run `git remote add origin <url>`",
         location=location,
     )
-
-
-def _catalog_builders(
-    plan: TargetPlan, context: CatalogContext, overrides: _Overrides, managed: Collection[ManagedNamespace]
-) -> Iterator[Callable[[], Manifest | None]]:
-    """Yield a function that builds each catalog object, so that the caller can continue after one of them raises."""
-    names = ApplicationNames(plan.target.context)
-    for group in plan.groups.values():
-        yield partial(app_project, context, group)
-    for address, release in plan.releases.items():
-        yield partial(_application, context, names, release, overrides[address])
-    for namespace in managed:
-        if namespace.owner is None:
-            yield partial(namespace_application, context, namespace.group, namespace.name)
-    yield partial(catalog_application, context)
-
-
-def _application(
-    context: CatalogContext, names: ApplicationNames, release: GroupRelease, override: Mapping[str, Any]
-) -> Manifest:
-    group = release.group
-    document = release.document
-    manifest = application(context, group, document, names.of(group, document), release.destination or "")
-    manifest = customized(manifest, override, group, document.location)
-    return with_matching_diff(manifest) if group.sync_defaults is SyncDefaults.SERVER_SIDE else manifest

@@ -13,7 +13,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.structs import replace
-from nyl.kubernetes.catalog.sync_options import ANNOTATION, split_options
+from nyl.kubernetes.catalog.options import SYNC_OPTIONS, split_options
 from nyl.kubernetes.declared.group_releases import GroupRelease
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, DELETE_HOOKS, KindScope, Manifest, kind_of
 from nyl.kubernetes.model.resources import NamespaceOwnerKind
@@ -121,7 +121,7 @@ def _runs_only_on_deletion(manifest: Manifest) -> bool:
 
 def _without_deletion_obstacles(manifest: Manifest) -> Manifest:
     """Remove hook events such as `post-delete`, and sync options such as `Delete=confirm`, from the annotations."""
-    for key, unwanted in {**DELETE_HOOKS, ANNOTATION: _CONFIRMATIONS}.items():
+    for key, unwanted in {**DELETE_HOOKS, SYNC_OPTIONS: _CONFIRMATIONS}.items():
         options = split_options(manifest.annotation(key))
         if unwanted.isdisjoint(options):
             continue
@@ -136,7 +136,7 @@ def _without_deletion_obstacles(manifest: Manifest) -> Manifest:
 def _protection(manifest: Manifest) -> str | None:
     if manifest.annotation("helm.sh/resource-policy") == "keep":
         return "helm.sh/resource-policy: keep"
-    return next((each for each in split_options(manifest.annotation(ANNOTATION)) if each in _PROTECTIONS), None)
+    return next((each for each in split_options(manifest.annotation(SYNC_OPTIONS)) if each in _PROTECTIONS), None)
 
 
 def _hosts(value: Mapping[str, Any]) -> list[Any]:

@@ -24,7 +24,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
-from nyl.kubernetes.catalog.sync_options import ANNOTATION, split_options, with_options
+from nyl.kubernetes.catalog.options import SYNC_OPTIONS, split_options, with_options
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.expansion.expander import Expander
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, is_expandable
@@ -240,7 +240,7 @@ class ReleaseFiles:
 def _needs_server_side_apply(manifest: Manifest) -> bool:
     """Check whether the annotations would exceed their limit once kubectl adds `last-applied-configuration`."""
     annotations = manifest.value["metadata"].get("annotations") or {}
-    if not isinstance(annotations, Mapping) or "Replace=true" in split_options(manifest.annotation(ANNOTATION)):
+    if not isinstance(annotations, Mapping) or "Replace=true" in split_options(manifest.annotation(SYNC_OPTIONS)):
         return False
     copy = json.dumps(manifest.value, separators=(",", ":"), ensure_ascii=False)
     # Go's JSON encoder writes each of these characters as a six-byte escape, which adds five bytes.

@@ -1,4 +1,10 @@
-"""Find conflicts between Releases."""
+"""Reject Releases of one DeploymentTarget that would deploy the same thing.
+
+Each Release is rendered into a directory, which its own Argo CD Application syncs. If `web` and `api` both rendered the
+ConfigMap `shop/settings`, their Applications would overwrite each other's version of it.
+
+The three checks are independent. They find two Releases with the same directory, source file or object.
+"""
 
 from collections.abc import Iterable, Mapping
 
@@ -13,42 +19,6 @@ from nyl.kubernetes.model.manifests import ObjectIdentity
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.rendering.plan import TargetPlan
-
-
-def check_objects(
-    files: Iterable[tuple[str, FileFacts]], problems: Problems, namespaces: Mapping[str, str] | None = None
-) -> None:
-    """Add NYL-OBJECT-TAKEN for each duplicate object. `namespaces` has the default namespaces of files, by path."""
-    first: dict[ObjectIdentity, FileFacts] = {}
-    for path, facts in files:
-        identity = facts.identity
-        if identity is None or identity.is_generated:
-            continue
-        if namespaces and path in namespaces and not identity.namespace:
-            identity = replace(identity, namespace=namespaces[path])
-        known = first.setdefault(identity, facts)
-        if known is not facts:
-            problems.add(duplicate_object_error(identity, known.origin, facts.origin))
-
-
-def check_includes(plan: TargetPlan, releases: Mapping[ReleaseAddress, RenderedRelease], problems: Problems) -> None:
-    """Add NYL-INCLUDE-INVALID for each file that two Releases include.
-
-    A glob that starts at the repository root, such as `/shared/*.yaml`, is exempt, so that Releases can share files.
-    """
-    owners: dict[tuple[str, str], ReleaseAddress] = {}
-    for address, release in releases.items():
-        planned = plan.releases[address]
-        source = planned.group.source.repository
-        relative = (paths for glob, paths in release.includes.items() if not glob.startswith("/"))
-        for path in sorted({path for paths in relative for path in paths}):
-            owner = owners.setdefault((source.url if source else "", path), address)
-            if owner != address:
-                location = planned.document.location
-                message = f"{location}: Release {address} includes {path}, which Release {owner} "
-                message += f"({plan.releases[owner].document.location}) also includes."
-                fix = "narrow `spec.include` in one of the Releases"
-                problems.add(NylError(Code.INCLUDE_INVALID, message, fix, location=location))
 
 
 def check_folders(plan: TargetPlan, problems: Problems) -> None:
@@ -73,3 +43,40 @@ def _overlap_error(plan: TargetPlan, first: ReleaseAddress, second: ReleaseAddre
         "change one group's `spec.outputPath`, or rename the Release",
         location=locations[1],
     )
+
+
+def check_includes(plan: TargetPlan, releases: Mapping[ReleaseAddress, RenderedRelease], problems: Problems) -> None:
+    """Add NYL-INCLUDE-INVALID for each file that two Releases include.
+
+    A glob that starts at the repository root, such as `/shared/*.yaml`, is exempt, so that Releases can share files.
+    """
+    owners: dict[tuple[str, str], ReleaseAddress] = {}  # by the repository's URL and the file's path
+    for address, release in releases.items():
+        planned = plan.releases[address]
+        repository = planned.group.source.repository
+        url = repository.url if repository else ""
+        relative_matches = (paths for glob, paths in release.includes.items() if not glob.startswith("/"))
+        for path in sorted({path for paths in relative_matches for path in paths}):
+            owner = owners.setdefault((url, path), address)
+            if owner != address:
+                location = planned.document.location
+                message = f"{location}: Release {address} includes {path}, which Release {owner} "
+                message += f"({plan.releases[owner].document.location}) also includes."
+                fix = "narrow `spec.include` in one of the Releases"
+                problems.add(NylError(Code.INCLUDE_INVALID, message, fix, location=location))
+
+
+def check_objects(
+    files: Iterable[tuple[str, FileFacts]], problems: Problems, namespaces: Mapping[str, str] | None = None
+) -> None:
+    """Add NYL-OBJECT-TAKEN for each duplicate object. `namespaces` has the default namespaces of files, by path."""
+    first: dict[ObjectIdentity, FileFacts] = {}
+    for path, facts in files:
+        identity = facts.identity
+        if identity is None or identity.is_generated:
+            continue
+        if namespaces and path in namespaces and not identity.namespace:
+            identity = replace(identity, namespace=namespaces[path])
+        known = first.setdefault(identity, facts)
+        if known is not facts:
+            problems.add(duplicate_object_error(identity, known.origin, facts.origin))

@@ -1,4 +1,13 @@
-"""Warn about manifests that would not reach the cluster."""
+"""Warn about manifests that render without an error, but may not reach the cluster as the user expects.
+
+| Function | Example |
+| --- | --- |
+| `unknown_kinds` | A manifest has `kind: Deploymnet`, or is a custom resource without a CRD and without a namespace. |
+| `argocd_warnings` | A Release has a ClusterRole, which its Argo CD AppProject forbids. |
+| `unused_manifests` | `web/service.yaml` is in a group's source directory, but no Release includes it. |
+
+A kind has an *unknown scope* if it is neither built in nor defined by a CRD, so that it may or may not be namespaced.
+"""
 
 import posixpath
 from bisect import bisect_left
@@ -25,16 +34,9 @@ _PACKAGE_FILES = ("Chart.yaml", "kustomization.yaml", "kustomization.yml", "Kust
 """The files that mark a directory as a Helm chart or a kustomization."""
 
 
-def has_objects(content: bytes) -> bool:
-    """Return whether a file has documents that a Release could deploy, without rendering its templates."""
-    documents = split_documents(content.decode("utf-8-sig", "replace").replace("\r\n", "\n"))
-    versions = (document.api_version() for document in documents if document.kind())
-    return any(version and "gitops.nyl/" not in version for version in versions)
-
-
 def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]:
     """Yield one NYL-KIND-SCOPE-UNKNOWN warning per kind of unknown scope that lacks a namespace or may be a typo."""
-    unknown = _kinds_of_unknown_scope(releases)
+    unknown = kinds_of_unknown_scope(releases)
     if not unknown:
         return
     for release in releases:
@@ -55,19 +57,35 @@ def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]
             )
 
 
-def _kinds_of_unknown_scope(releases: Iterable[RenderedRelease]) -> set[KindName]:
+def kinds_of_unknown_scope(releases: Iterable[RenderedRelease]) -> set[KindName]:
+    """Return the API group and name of each kind of unknown scope that the Releases use."""
     return {kind for release in releases for kind, scope in release.open_kinds.items() if scope is None}
 
 
-def _argocd_warnings(
+def _unknown_kind_fix(identity: ObjectIdentity) -> str:
+    fix = "add the kind's CustomResourceDefinition to the target"
+    if not identity.namespace:
+        fix += ", or set `metadata.namespace` explicitly"
+    close = _similar_kind(identity.group, identity.kind)
+    return f"did you mean {close}? Otherwise {fix}" if close else fix
+
+
+def _similar_kind(group: str, kind: str) -> str | None:
+    return nearest(kind, [known for api_group, known in BUILT_IN_SCOPES if api_group == group])
+
+
+def argocd_warnings(
     plan: TargetPlan,
     releases: Mapping[ReleaseAddress, RenderedRelease],
     generated: Collection[Manifest],
     files: Mapping[str, FileFacts],
 ) -> Iterator[Diagnostic]:
-    """Warn about Applications that their AppProjects forbid or that are too large."""
+    """Warn about Applications that their AppProjects forbid or that are too large.
+
+    `generated` has the Applications, AppProjects and Namespaces that nyl adds. `files` has every file, by path.
+    """
     paths = sorted(files)
-    unknown = _kinds_of_unknown_scope(releases.values())
+    unknown = kinds_of_unknown_scope(releases.values())
 
     def objects_in(source_path: str) -> Iterator[ObjectIdentity]:
         directory = source_path.removeprefix(f"{plan.target.target.publication.prefix}/")
@@ -91,8 +109,8 @@ def _argocd_warnings(
             yield Diagnostic(Code.ARGOCD_REJECTS, message, fix, Severity.WARNING, location=location)
 
 
-def _unused_manifests(plan: TargetPlan, used: Collection[str]) -> Iterator[Diagnostic]:
-    """Warn about manifests in local groups that are not `used`, except in chart and Kustomize directories."""
+def unused_manifests(plan: TargetPlan, used: Collection[str]) -> Iterator[Diagnostic]:
+    """Warn about the project's manifests whose paths are not in `used`, except in chart and Kustomize directories."""
     tree = plan.session.tree
     if isinstance(tree, RecordingTree):
         # This rendering only computes a fingerprint for the unit's execution key. That is cached until a file that was
@@ -107,7 +125,8 @@ def _unused_manifests(plan: TargetPlan, used: Collection[str]) -> Iterator[Diagn
             continue
         packages = (posixpath.dirname(path) for path in paths if posixpath.basename(path) in _PACKAGE_FILES)
         skipped = tuple(f"{directory}/" for directory in (*packages, *excluded_source_directories(plan.session)))
-        for path, content in sorted(tree.read_many([path for path in unused if not path.startswith(skipped)]).items()):
+        candidates = [path for path in unused if not path.startswith(skipped)]
+        for path, content in sorted(tree.read_many(candidates).items()):
             if has_objects(content):
                 yield Diagnostic(
                     Code.MANIFEST_UNUSED,
@@ -118,13 +137,8 @@ def _unused_manifests(plan: TargetPlan, used: Collection[str]) -> Iterator[Diagn
                 )
 
 
-def _similar_kind(group: str, kind: str) -> str | None:
-    return nearest(kind, [known for api_group, known in BUILT_IN_SCOPES if api_group == group])
-
-
-def _unknown_kind_fix(identity: ObjectIdentity) -> str:
-    fix = "add the kind's CustomResourceDefinition to the target"
-    if not identity.namespace:
-        fix += ", or set `metadata.namespace` explicitly"
-    close = _similar_kind(identity.group, identity.kind)
-    return f"did you mean {close}? Otherwise {fix}" if close else fix
+def has_objects(content: bytes) -> bool:
+    """Return whether a file has documents that a Release could deploy, without rendering its templates."""
+    documents = split_documents(content.decode("utf-8-sig", "replace").replace("\r\n", "\n"))
+    versions = (document.api_version() for document in documents if document.kind())
+    return any(version and "gitops.nyl/" not in version for version in versions)  # Skip nyl's own resources.

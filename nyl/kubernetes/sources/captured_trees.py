@@ -1,4 +1,15 @@
-"""Read another repository through archives that can be vendored."""
+"""Read another Git repository through tar archives, so that the parts that rendering uses can be vendored.
+
+Suppose that a project deploys the directory `apps` of another repository. On first access, `CapturedTree` *captures*
+the directory: it packs the files into an archive, and stores that like a download. If the archive is already stored,
+for example in the vendor snapshot, Git is not used at all. The rest of the commit is never stored.
+
+| Access | Key of the stored content |
+| --- | --- |
+| A directory, and any file in it | `@tree/<url>@<commit>/apps` |
+| A file outside the captured directories | `@file/<url>@<commit>/values.yaml` |
+| The target of a symlink | `@link/<url>@<commit>/apps/current` |
+"""
 
 import io
 import os
@@ -27,10 +38,10 @@ _Unpacked = Mapping[str, tuple[TreeEntry, bytes]]
 
 
 class GitTrees(Protocol):
-    """Provides the files of other repositories, at the commits that the project has locked."""
+    """Provides the files of other repositories, at the commits that the project has pinned."""
 
     def tree(self, url: str, commit: str, lock: str) -> WholeTree:
-        """Return a commit's tree. If it is unavailable, the NylError cites `lock`, such as `ApplicationGroup web`."""
+        """Return a commit's tree. For errors, `lock` names the resource that pins it, as in `ApplicationGroup web`."""
 
 
 class CapturedTrees(Struct, frozen=True):
@@ -48,13 +59,16 @@ class CapturedTree:
     """A thread-safe view of another repository's commit, read from captured archives. It implements `WholeTree`."""
 
     project_folder = ""
+    """Paths are relative to the repository's root."""
 
-    def __init__(self, place: str, commit: str, artifacts: Artifacts, tree: Callable[[], WholeTree]) -> None:
-        """`place` is `<url>@<commit>`. `tree` loads the commit from Git, only if `artifacts` lacks an archive."""
+    def __init__(
+        self, url_and_commit: str, commit: str, downloads: Artifacts, load_tree: Callable[[], WholeTree]
+    ) -> None:
+        """`load_tree` reads the commit from Git. It is called only if `downloads` lacks an archive."""
         self.name = f"commit {commit[:12]}"
-        self._url_and_commit = place
-        self._artifacts = artifacts
-        self._tree = tree
+        self._url_and_commit = url_and_commit
+        self._downloads = downloads
+        self._load_tree = load_tree
         self._directory_archives: dict[str, _Unpacked] = {}
         self._file_archives: dict[str, _Unpacked] = {}
         self._lock = threading.RLock()
@@ -81,7 +95,7 @@ class CapturedTree:
     def link_target(self, path: str) -> str:
         """Return the target of a symlink, which is captured separately from its directory."""
         key = f"{LINK}{self._url_and_commit}/{path}"
-        return os.fsdecode(self._artifacts.read(key, lambda: os.fsencode(self._tree().link_target(path))))
+        return os.fsdecode(self._downloads.read(key, lambda: os.fsencode(self._load_tree().link_target(path))))
 
     def _content(self, path: str) -> bytes:
         entry, content = self._lookup(path) or (None, b"")
@@ -104,7 +118,7 @@ class CapturedTree:
             return self._file_archives[path].get(path)
 
     def _has_stored_archive(self, folder: str) -> bool:
-        return self._artifacts.digest(f"{TREE}{self._url_and_commit}/{folder}") is not None
+        return self._downloads.digest(f"{TREE}{self._url_and_commit}/{folder}") is not None
 
     def _load_directory(self, folder: str) -> _Unpacked:
         """Return an archive that contains the directory. It may be that of a parent, or of the root ("")."""
@@ -118,17 +132,17 @@ class CapturedTree:
 
     def _capture(self, key: str, pack: Callable[[], bytes]) -> _Unpacked:
         try:
-            return unpacked_entries(self._artifacts.read(key, pack))
+            return unpacked_entries(self._downloads.read(key, pack))
         except (tarfile.TarError, EOFError, ValueError) as error:
             message = f"The vendored copy of {title_of(key)} is not a valid archive: {error}."
             raise NylError(Code.VENDOR_CORRUPT, message, "run `nyl vendor --refresh`") from None
 
     def _pack_directory(self, folder: str) -> bytes:
-        tree = self._tree()
+        tree = self._load_tree()
         return packed_entries(dict(tree.under(folder)), tree)
 
     def _pack_file(self, path: str) -> bytes:
-        tree = self._tree()
+        tree = self._load_tree()
         entry = tree.entry(path)
         # An empty archive records that the file does not exist.
         return packed_entries({path: entry} if entry is not None else {}, tree)
@@ -158,7 +172,8 @@ def unpacked_entries(archive: bytes) -> dict[str, tuple[TreeEntry, bytes]]:
     with tarfile.open(fileobj=io.BytesIO(archive)) as opened:
         for member in opened:
             if member.issym() or member.isdir():
-                entries[member.name] = (TreeEntry(_SYMLINK if member.issym() else _SUBMODULE, ""), b"")
+                mode = _SYMLINK if member.issym() else _SUBMODULE
+                entries[member.name] = (TreeEntry(mode, ""), b"")
                 continue
             stream = opened.extractfile(member)
             data = stream.read() if stream is not None else b""

@@ -1,4 +1,15 @@
-"""Serve a rendering's downloads from the vendor snapshot."""
+"""Serve a rendering's downloads, such as Helm charts, from the vendor snapshot that is committed to the project.
+
+Rendering calls `read(key, fetch)` for each download. `key` identifies it, and `fetch` gets it over the network.
+`digest(key)` returns its SHA-256 if that is known without a `read`. Each class implements both for one purpose:
+
+| Class | Used for | If the snapshot lacks a download |
+| --- | --- | --- |
+| `Vendored` | An ordinary rendering | Uses the download cache, or fails if `vendor.mode` is `required` |
+| `Recorder` | `nyl vendor` | Uses the download cache, and collects the content for the new snapshot |
+| `Inspection` | `nyl vendor --check` | Notes it as missing, and continues if it is cached |
+| `Direct` | Rendering without a snapshot or cache | Fetches it |
+"""
 
 import hashlib
 import threading
@@ -13,21 +24,8 @@ from nyl.kubernetes.sources.artifacts import Artifacts, title_of
 from nyl.kubernetes.sources.vendor import Snapshot
 
 
-@dataclass(frozen=True)
-class Direct:
-    """Fetches every artifact, without a cache or snapshot."""
-
-    def digest(self, key: str) -> str | None:
-        """Return None, because no artifacts are stored."""
-        return None
-
-    def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
-        """Fetch the artifact."""
-        return fetch()
-
-
 class Vendored(Struct, frozen=True):
-    """Reads artifacts from the snapshot, falling back to `elsewhere`."""
+    """Reads downloads from the snapshot, or else from the download cache."""
 
     snapshot: Snapshot
     elsewhere: Artifacts | None
@@ -41,7 +39,7 @@ class Vendored(Struct, frozen=True):
         return self.elsewhere.digest(key)
 
     def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
-        """Read an artifact. Raises NYL-VENDOR-CORRUPT, and NYL-VENDOR-MISSING if there is no fallback."""
+        """Read a download. Raises NYL-VENDOR-CORRUPT, and NYL-VENDOR-MISSING if there is no fallback."""
         vendored = self.snapshot.get(key)
         if vendored is not None:
             return vendored
@@ -56,23 +54,23 @@ class Vendored(Struct, frozen=True):
 
 @dataclass
 class Recorder:
-    """Records every artifact used during rendering. Thread-safe."""
+    """Records every download used during rendering. Thread-safe."""
 
     known: Snapshot
     """The previous snapshot, which is reused unless `is_refreshing` is set."""
     elsewhere: Artifacts
-    """The download cache, for artifacts that the previous snapshot does not provide."""
+    """The download cache, for downloads that the previous snapshot does not provide."""
     is_refreshing: bool = False
     found: dict[str, bytes] = field(default_factory=dict)
-    """The content of each recorded artifact, by key."""
+    """The content of each recorded download, by key."""
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def digest(self, key: str) -> str | None:
-        """Return None to force a `read` of every artifact."""
+        """Return None to force a `read` of every download."""
         return None
 
     def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
-        """Read and record an artifact from the previous snapshot or the fallback."""
+        """Read and record a download from the previous snapshot or the fallback."""
         with self._lock:
             content = self.found.get(key)
         if content is None:
@@ -85,7 +83,7 @@ class Recorder:
 
     @property
     def digests(self) -> dict[str, str]:
-        """Key -> hex SHA-256 of every recorded artifact."""
+        """The hex SHA-256 of each recorded download, by key."""
         with self._lock:
             return {key: hashlib.sha256(data).hexdigest() for key, data in self.found.items()}
 
@@ -96,27 +94,27 @@ class Recorder:
             return self.known.get(key)
         except NylError as error:
             if error.diagnostic.code is Code.VENDOR_CORRUPT:
-                return None  # Fetch corrupt artifacts again.
+                return None  # Fetch corrupt downloads again.
             raise
 
 
 @dataclass
 class Inspection:
-    """Records which artifacts a snapshot provides and lacks, without fetching. Thread-safe."""
+    """Records which downloads a snapshot provides and lacks, without fetching. Thread-safe."""
 
     snapshot: Snapshot
     elsewhere: Artifacts
-    """The download cache, used offline. With it, rendering can continue past a missing artifact."""
+    """The download cache, used offline. With it, rendering can continue past a missing download."""
     used: set[str] = field(default_factory=set)
     missing: set[str] = field(default_factory=set)
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def digest(self, key: str) -> str | None:
-        """Return None to force a `read` of every artifact."""
+        """Return None to force a `read` of every download."""
         return None
 
     def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
-        """Read an artifact. Raises NYL-VENDOR-MISSING if it is neither vendored nor cached."""
+        """Read a download. Raises NYL-VENDOR-MISSING if it is neither vendored nor cached."""
         vendored = self.snapshot.get(key)
         with self._lock:
             (self.used if vendored is not None else self.missing).add(key)
@@ -127,6 +125,19 @@ class Inspection:
         except NylError:
             message = f"{title_of(key)} is not in the vendor directory {self.snapshot.folder}."
             raise NylError(Code.VENDOR_MISSING, message, "run `nyl vendor` and commit the result") from None
+
+
+@dataclass(frozen=True)
+class Direct:
+    """Fetches every download, without a cache or snapshot."""
+
+    def digest(self, key: str) -> str | None:
+        """Return None, because no downloads are stored."""
+        return None
+
+    def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
+        """Fetch the download."""
+        return fetch()
 
 
 def _no_fetch() -> bytes:

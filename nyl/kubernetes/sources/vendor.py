@@ -1,18 +1,14 @@
-"""Read, build, check and write the vendor snapshot: committed copies of the remote content that rendering needs.
+"""Read and write the vendor snapshot: committed copies of the downloads that rendering needs.
 
-Here, an artifact is a download, such as a Helm chart or a directory of another repository. `index.json` maps each
-artifact's key, such as `@chart/https://charts.example.com#web@1.2.3`, to a digest. `files/<digest>` has its content.
+After `nyl vendor`, a project that uses one Helm chart has these files in its vendor directory:
 
-Rendering requests every download from an `Artifacts` object. Its `read` returns the content, and its `digest` returns
-the SHA-256 if that is known without a `read`, or else None. This module has four implementations:
+    index.json      {"version": 1, "files": {"@chart/https://charts.example.com#web@1.2.3": "9f86..."}}
+    files/9f86...   the chart's archive, named after its SHA-256
 
-* `Vendored` reads the `Snapshot` during an ordinary rendering.
-* `Recorder` collects the downloads for `nyl vendor`, which then calls `planned_entries` and `write_snapshot`.
-* `Inspection` finds the missing and unused ones for `nyl vendor --check`.
-* `Direct` stores no downloads.
+Each *entry* of the index maps a download's key to the digest of its content.
 
-Other Git repositories are read through a `CapturedTree`. It "captures" each directory or file that rendering accesses
-by packing it into a tar archive, which is then an artifact like any other. The rest of the commit is not vendored.
+Rendering opens the snapshot with `Snapshot.read`, and reads a download with `Snapshot.get`. `nyl vendor` computes the
+new entries with `planned_entries`, stores them with `write_snapshot`, and reports the `vendor_changes`.
 """
 
 import hashlib
@@ -40,11 +36,12 @@ _IGNORE = "!*\n"
 
 
 class Snapshot(Struct, frozen=True):
-    """The vendored artifacts: key -> hex SHA-256. `folder` is relative to the root of `tree`."""
+    """A vendor directory. `folder` is its path in `tree`, the project's files."""
 
     tree: WholeTree
     folder: str
     entries: Mapping[str, str] = {}
+    """The hex SHA-256 of each download, by key."""
 
     @classmethod
     def read(cls, tree: WholeTree, folder: str) -> "Snapshot":
@@ -53,10 +50,10 @@ class Snapshot(Struct, frozen=True):
         entry = tree.entry(path)
         if entry is None or not entry.is_regular:
             return cls(tree, folder)
-        return cls(tree, folder, decoded(tree.read_many([path])[path], path))
+        return cls(tree, folder, decode_index(tree.read_many([path])[path], path))
 
     def get(self, key: str) -> bytes | None:
-        """Return an artifact, or None if it is not indexed. Raises NYL-VENDOR-CORRUPT if missing or modified."""
+        """Return a download, or None if it is not indexed. Raises NYL-VENDOR-CORRUPT if missing or modified."""
         digest = self.entries.get(key)
         if digest is None:
             return None
@@ -71,32 +68,11 @@ class Snapshot(Struct, frozen=True):
 
 
 class VendorChanges(Struct, frozen=True):
-    """The artifact keys that differ between two snapshots."""
+    """The keys that differ between two snapshots."""
 
     added: tuple[str, ...]
     changed: tuple[str, ...]
     removed: tuple[str, ...]
-
-
-def encoded(entries: Mapping[str, str]) -> bytes:
-    """Return the content of `index.json`, sorted by key."""
-    document = {"version": VERSION, "files": dict(sorted(entries.items()))}
-    return (json.dumps(document, indent=2, ensure_ascii=False) + "\n").encode()
-
-
-def decoded(data: bytes, path: str) -> dict[str, str]:
-    """Parse `index.json` into digests by key. Raises NYL-VENDOR-CORRUPT."""
-    try:
-        document: Any = json.loads(data)
-        version = document["version"]
-        files = document["files"]
-    except (ValueError, KeyError, TypeError):
-        raise _corrupt(path, "it is not a valid vendor index") from None
-    if version != VERSION:
-        raise _corrupt(path, f"index version {version!r} is not supported")
-    if not isinstance(files, dict) or not all(_is_digest(digest) for digest in files.values()):
-        raise _corrupt(path, "it is not a valid vendor index")
-    return files
 
 
 def planned_entries(old: Mapping[str, str], found: Mapping[str, str], *, prune: bool) -> dict[str, str]:
@@ -114,35 +90,56 @@ def vendor_changes(old: Mapping[str, str], new: Mapping[str, str]) -> VendorChan
 
 
 def write_snapshot(root: Path, folder: str, entries: Mapping[str, str], contents: Mapping[str, bytes]) -> list[str]:
-    """Write a snapshot and return the changed paths. `contents` must include every artifact not yet on disk.
+    """Write the snapshot in `root / folder`, and return the changed paths.
 
-    `entries` has the digests and `contents` the bytes, both by key. Identical artifacts share a file.
+    `contents` has the bytes of each download by key, and may omit those that are already on disk.
     New files are written before the index and obsolete ones are removed after it, so a crash leaves a valid snapshot.
     Raises NYL-FILE-INACCESSIBLE, and NYL-PATH-REFUSED for a symlink in the path.
     """
     directory = root / folder
     _reject_symlinks(root, folder)
-    wanted = {f"{_FILES}/{digest}": contents.get(key) for key, digest in entries.items()}  # None: already on disk
-    texts = {".gitattributes": _ATTRIBUTES.encode(), ".gitignore": _IGNORE.encode()}
+    downloads = {f"{_FILES}/{digest}": contents.get(key) for key, digest in entries.items()}  # None: already on disk
+    git_settings = {".gitattributes": _ATTRIBUTES.encode(), ".gitignore": _IGNORE.encode()}
     changed: list[str] = []
     try:
-        for name, data in sorted({**texts, **wanted}.items()):
+        for name, data in sorted({**git_settings, **downloads}.items()):
             if data is not None and _differs(directory / name, data):
                 _write(directory / name, data)
                 changed.append(f"{folder}/{name}")
         point("vendored files written")  # Tests simulate a crash at each `point`.
-        index = encoded(entries)
+        index = encode_index(entries)
         if _differs(directory / INDEX, index):
             _write(directory / INDEX, index)
             changed.append(f"{folder}/{INDEX}")
         point("vendor index written")
-        changed += _remove_unused(directory / _FILES, {Path(name).name for name in wanted}, f"{folder}/{_FILES}")
+        changed += _remove_unused(directory / _FILES, set(entries.values()), f"{folder}/{_FILES}")
     except OSError as error:
         message = f"{error.filename or directory} cannot be written: {error.strerror}."
         raise NylError(
             Code.FILE_INACCESSIBLE, message, "make the vendor directory writable", location=Location(folder)
         ) from None
     return changed
+
+
+def encode_index(entries: Mapping[str, str]) -> bytes:
+    """Return the content of `index.json`, sorted by key."""
+    document = {"version": VERSION, "files": dict(sorted(entries.items()))}
+    return (json.dumps(document, indent=2, ensure_ascii=False) + "\n").encode()
+
+
+def decode_index(data: bytes, path: str) -> dict[str, str]:
+    """Parse `index.json` into digests by key. Raises NYL-VENDOR-CORRUPT."""
+    try:
+        document: Any = json.loads(data)
+        version = document["version"]
+        files = document["files"]
+    except (ValueError, KeyError, TypeError):
+        raise _corrupt(path, "it is not a valid vendor index") from None
+    if version != VERSION:
+        raise _corrupt(path, f"index version {version!r} is not supported")
+    if not isinstance(files, dict) or not all(_is_digest(digest) for digest in files.values()):
+        raise _corrupt(path, "it is not a valid vendor index")
+    return files
 
 
 def _corrupt(path: str, reason: str) -> NylError:
@@ -181,9 +178,9 @@ def _write(path: Path, data: bytes) -> None:
     write_atomically(path, data)
 
 
-def _remove_unused(folder: Path, wanted: set[str], relative: str) -> list[str]:
-    """Remove unused files. Only files named after a digest belong to nyl."""
-    unused = [path for path in sorted(folder.glob("*")) if path.name not in wanted and _is_digest(path.name)]
+def _remove_unused(folder: Path, used: set[str], relative_folder: str) -> list[str]:
+    """Remove unused files, and return their paths. Only files named after a digest belong to nyl."""
+    unused = [path for path in sorted(folder.glob("*")) if path.name not in used and _is_digest(path.name)]
     for path in unused:
         path.unlink()
-    return [f"{relative}/{path.name}" for path in unused]
+    return [f"{relative_folder}/{path.name}" for path in unused]

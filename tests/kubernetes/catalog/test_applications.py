@@ -4,10 +4,10 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
+from nyl.kubernetes.catalog.app_projects import app_project, project_name
 from nyl.kubernetes.catalog.applications import application, catalog_application, namespace_application
 from nyl.kubernetes.catalog.objects import unique_objects
-from nyl.kubernetes.catalog.projects import app_project, project_name
-from nyl.kubernetes.catalog.sync_options import with_matching_diff
+from nyl.kubernetes.catalog.options import with_matching_diff
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import (
     ApplicationDeletionPolicy,

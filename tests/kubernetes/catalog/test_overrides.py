@@ -5,7 +5,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.kubernetes.catalog.applications import application
-from nyl.kubernetes.catalog.objects import synthesized
+from nyl.kubernetes.catalog.objects import argocd_object
 from nyl.kubernetes.catalog.overrides import customized, permission_warnings
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import ReleaseCustomization
@@ -189,8 +189,8 @@ OBJECTS = [ObjectIdentity("", "Namespace", "", "web"), ObjectIdentity("batch", "
 )
 def test_project_restrictions_are_reported(changes: dict[str, Any], denied: str | None) -> None:
     catalog = [
-        synthesized("AppProject", {"name": "shop"}, PROJECT | changes, "", Location("group.yaml")),
-        synthesized("Application", {"name": "web", "namespace": "team-a"}, APPLICATION, "", Location("web.yaml")),
+        argocd_object("AppProject", {"name": "shop"}, PROJECT | changes, "", Location("group.yaml")),
+        argocd_object("Application", {"name": "web", "namespace": "team-a"}, APPLICATION, "", Location("web.yaml")),
     ]
     messages = "".join(warning.message for warning in permission_warnings(catalog, "argocd", lambda _: OBJECTS))
     assert denied in messages if denied else not messages

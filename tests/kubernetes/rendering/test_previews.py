@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.kubernetes.catalog.sync_options import ANNOTATION
+from nyl.kubernetes.catalog.options import SYNC_OPTIONS
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.rendering.previews import PreviewScope
 
@@ -42,7 +42,7 @@ def test_a_release_must_use_namespaces_that_are_deleted_with_the_preview(namespa
         (manifest("rbac.authorization.k8s.io/v1/ClusterRole", namespace="shop-pr-7"), "is cluster-scoped"),
         (manifest("apiextensions.k8s.io/v1/CustomResourceDefinition"), "is cluster-scoped"),
         (manifest("v1/Namespace", name="shop"), "does not belong"),
-        (manifest("v1/Namespace", annotations={ANNOTATION: "Delete=false"}), "would remain"),
+        (manifest("v1/Namespace", annotations={SYNC_OPTIONS: "Delete=false"}), "would remain"),
         (manifest("v1/Namespace", annotations={"helm.sh/resource-policy": "keep"}), "would remain"),
         (manifest(INGRESS, {"rules": [{"host": "pr-7.example.com"}, {"host": "example.com"}]}), "serves example.com"),
         (manifest(INGRESS, {"rules": [{"http": {}}]}), "serves every host"),
@@ -67,7 +67,7 @@ def test_an_object_that_is_shared_or_would_remain_is_rejected(found, problem):
     [
         manifest("v1/Namespace"),
         manifest("example.com/v1/Unknown"),
-        manifest("v1/PersistentVolumeClaim", annotations={ANNOTATION: "Prune=false, Delete=false"}),
+        manifest("v1/PersistentVolumeClaim", annotations={SYNC_OPTIONS: "Prune=false, Delete=false"}),
         manifest(INGRESS, {"rules": [{"host": "pr-7.example.com"}], "tls": [{"hosts": ["*.example.com"]}]}),
         manifest(HTTP_ROUTE, {"parentRefs": [{"kind": "Service", "name": "web"}]}),
         manifest("route.openshift.io/v1/Route", "invalid"),
@@ -86,7 +86,7 @@ def test_other_objects_are_published_unchanged(found):
         ({ARGO: "PostDelete", HELM: "pre-install"}, []),
         ({HELM: "pre-install,post-delete"}, [{HELM: "pre-install"}]),
         ({ARGO: "PreSync", HELM: "post-delete"}, [{ARGO: "PreSync"}]),
-        ({ANNOTATION: "Prune=confirm,Replace=true,Delete=confirm"}, [{ANNOTATION: "Replace=true"}]),
+        ({SYNC_OPTIONS: "Prune=confirm,Replace=true,Delete=confirm"}, [{SYNC_OPTIONS: "Replace=true"}]),
     ],
 )
 def test_delete_hooks_and_confirmations_are_omitted(annotations, expected):

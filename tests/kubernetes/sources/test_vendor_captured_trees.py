@@ -8,7 +8,7 @@ from nyl.core.diagnostics import NylError
 from nyl.kubernetes.sources.artifacts import CachedArtifacts
 from nyl.kubernetes.sources.captured_trees import CapturedTree, CapturedTrees, packed_entries, unpacked_entries
 from nyl.kubernetes.sources.download_readers import Direct, Recorder, Vendored
-from nyl.kubernetes.sources.vendor import Snapshot, encoded
+from nyl.kubernetes.sources.vendor import Snapshot, encode_index
 from tests.support.kubernetes.charts import MemoryTree
 
 FILES = {"apps/web.yaml": "web", "apps/deep/x.yaml": "x", "charts/web/Chart.yaml": "chart", "nyl.toml": "", "z": "z"}
@@ -46,7 +46,7 @@ def test_captured_files_are_rendered_again_without_the_repository() -> None:
     recorder = Recorder(Snapshot(MemoryTree({}), "vendor"), Direct())
     first = looked_at(CapturedTrees(git, recorder).tree("https://x/r", COMMIT, "lock"))  # type: ignore[arg-type]
     requested = git.asked
-    stored: dict[str, str | bytes] = {"vendor/index.json": encoded(recorder.digests)}
+    stored: dict[str, str | bytes] = {"vendor/index.json": encode_index(recorder.digests)}
     stored.update({f"vendor/files/{recorder.digests[key]}": data for key, data in recorder.found.items()})
     vendored = Vendored(Snapshot.read(MemoryTree(stored), "vendor"), None)
     assert looked_at(CapturedTrees(git, vendored).tree("https://x/r", COMMIT, "lock")) == first  # type: ignore[arg-type]

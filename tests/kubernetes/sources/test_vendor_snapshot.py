@@ -12,8 +12,8 @@ from nyl.core.diagnostics import NylError
 from nyl.kubernetes.sources.vendor import (
     Snapshot,
     VendorChanges,
-    decoded,
-    encoded,
+    decode_index,
+    encode_index,
     planned_entries,
     vendor_changes,
     write_snapshot,
@@ -152,8 +152,8 @@ def test_no_index_is_an_empty_snapshot() -> None:
 
 
 def test_the_index_is_sorted_json_with_a_newline_at_its_end() -> None:
-    data = encoded(digests(CONTENTS))
-    assert decoded(data, "x") == digests(CONTENTS)
+    data = encode_index(digests(CONTENTS))
+    assert decode_index(data, "x") == digests(CONTENTS)
     assert list(json.loads(data)["files"]) == sorted(CONTENTS)
     assert data.endswith(b"}\n")
 

@@ -1,17 +1,25 @@
-"""Read and merge Argo CD's sync and compare options."""
+"""Read and add Argo CD's `Name=value` options, which annotations hold as comma-separated lists.
+
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    argocd.argoproj.io/compare-options: ServerSideDiff=true
+
+`split_options` reads such a list, and `with_options` adds to it without overriding what the user wrote.
+`with_matching_diff` chooses the compare options that suit an Application's sync options.
+"""
 
 from collections.abc import Iterable, Mapping
 
 from nyl.core.structs import replace
-from nyl.kubernetes.catalog.objects import _unique
+from nyl.kubernetes.catalog.objects import without_repeats
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import (
     ResourcePolicy,
 )
 
-ANNOTATION = "argocd.argoproj.io/sync-options"
+SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
 """The annotation that sets sync options, such as `Prune=false`, on an individual resource."""
 COMPARE_OPTIONS = "argocd.argoproj.io/compare-options"
+"""The annotation that sets how Argo CD compares manifests with live objects."""
 _IGNORED_GENERATIONS = {
     "group": "*",
     "kind": "*",
@@ -23,6 +31,17 @@ The dry run increments an object's generation for any difference. Without this r
 would leave the Application OutOfSync.
 """
 _POLICY_OPTION_VALUES = {ResourcePolicy.CONFIRM: "confirm", ResourcePolicy.RETAIN: "false"}
+
+
+def split_options(annotation: object) -> list[str]:
+    """Split the value of an annotation that is a comma-separated list."""
+    return [option.strip() for option in str(annotation).split(",") if option.strip()]
+
+
+def with_options(annotations: Mapping[str, str], options: Iterable[str], key: str = SYNC_OPTIONS) -> dict[str, str]:
+    """Add options to one of a resource's annotations. Existing options take precedence."""
+    text = ",".join(merged_options(options, split_options(annotations.get(key, ""))))
+    return {**annotations, key: text} if text else dict(annotations)
 
 
 def merged_options(options: Iterable[str], others: Iterable[str]) -> list[str]:
@@ -45,17 +64,6 @@ def policy_options(**policies: ResourcePolicy) -> list[str]:
     ]
 
 
-def with_options(annotations: Mapping[str, str], options: Iterable[str], key: str = ANNOTATION) -> dict[str, str]:
-    """Add options to one of a resource's annotations. Existing options take precedence."""
-    text = ",".join(merged_options(options, split_options(annotations.get(key, ""))))
-    return {**annotations, key: text} if text else dict(annotations)
-
-
-def split_options(annotation: object) -> list[str]:
-    """Split the value of an annotation that is a comma-separated list."""
-    return [option.strip() for option in str(annotation).split(",") if option.strip()]
-
-
 def with_matching_diff(application: Manifest) -> Manifest:
     """Turn on Argo CD's server-side diff for an Application that uses server-side apply.
 
@@ -71,18 +79,18 @@ def with_matching_diff(application: Manifest) -> Manifest:
     options = [
         # A `managedFieldsManagers` rule needs the local diff. Argo CD drops the ignored manager's fields from the live
         # object but not from the dry run, so the two would differ.
-        "ServerSideDiff=false" if _ignores_managers(rules) else "ServerSideDiff=true",
+        "ServerSideDiff=false" if _ignores_field_managers(rules) else "ServerSideDiff=true",
         # Without this option, Argo CD attributes every field that the manifest does not set to a webhook, and ignores
         # it. If you removed a field that has a default, Argo CD would see no difference and never apply the removal.
         "IncludeMutationWebhook=true",
     ]
     metadata = {**metadata, "annotations": with_options(metadata.get("annotations") or {}, options, COMPARE_OPTIONS)}
     if isinstance(rules, list):
-        spec = {**spec, "ignoreDifferences": _unique((*rules, _IGNORED_GENERATIONS))}
+        spec = {**spec, "ignoreDifferences": without_repeats((*rules, _IGNORED_GENERATIONS))}
     return replace(application, value={**application.value, "metadata": metadata, "spec": spec})
 
 
-def _ignores_managers(rules: object) -> bool:
+def _ignores_field_managers(rules: object) -> bool:
     """Check whether `ignoreDifferences` selects fields by manager. A Release's override may set it to any type."""
     if not isinstance(rules, list):
         return False

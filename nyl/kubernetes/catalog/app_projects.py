@@ -1,11 +1,28 @@
-"""Generate a group's AppProject."""
+"""Generate the Argo CD AppProject of an ApplicationGroup, which limits what the group's Applications may deploy.
+
+| The group's spec has | `project_name` returns | `app_project` builds |
+| --- | --- | --- |
+| `projectTemplate` | The template's name | A project for the DeploymentTarget's repository and cluster |
+| `projectRef` | The name in that AppProjectDefinition | Its manifest, unless the project is managed outside nyl |
+| Neither | `default` | Nothing, because Argo CD has that project |
+
+A preview deploys a copy of a DeploymentTarget, and `target.copy_of` is the original's name. All such copies use the
+AppProject of that name, which an administrator creates.
+"""
 
 from collections.abc import Mapping
 from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.kubernetes.catalog.objects import _API_VERSION, _FINALIZER, CatalogContext, _unique, destination, synthesized
+from nyl.kubernetes.catalog.objects import (
+    ARGOCD_API_VERSION,
+    RESOURCES_FINALIZER,
+    CatalogContext,
+    argocd_object,
+    destination,
+    without_repeats,
+)
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import (
     ApplicationGroup,
@@ -23,30 +40,32 @@ def app_project(context: CatalogContext, group: ApplicationGroup) -> Manifest | 
     Raises NYL-RESOURCE-INVALID if `projectTemplate` allows no namespace, or if `projectRef` refers to a definition that
     is unknown or is not an AppProject in Argo CD's namespace.
     """
-    if context.target.copy_of:  # The target is a preview's copy. An administrator creates the previews' AppProject.
+    if context.target.copy_of:
         return None
     if group.project_template is not None:
         return _project_from_template(context, group, group.project_template)
     if group.project_ref is None:
         return None
     definition = _definition(context, group)
-    return (
-        _project_from_definition(context, definition) if definition.management is ProjectManagement.RENDERED else None
-    )
+    if definition.management is not ProjectManagement.RENDERED:
+        return None
+    return _project_from_definition(context, definition)
 
 
 def project_name(context: CatalogContext, group: ApplicationGroup) -> str:
     """Return the name of a group's AppProject. Raises NYL-RESOURCE-INVALID for an unknown `projectRef`."""
-    if context.target.copy_of:  # Previews share an AppProject, named after the target of which they are copies.
+    if context.target.copy_of:
         return context.target.copy_of
     if group.project_template is not None:
         return group.project_template.name
-    return _defined_name(_definition(context, group)) if group.project_ref is not None else "default"
+    if group.project_ref is not None:
+        return _defined_name(_definition(context, group))
+    return "default"
 
 
 def _project_from_template(context: CatalogContext, group: ApplicationGroup, template: ProjectTemplate) -> Manifest:
     group_namespace = (group.destination_namespace,) if group.destination_namespace else ()
-    namespaces = _unique((*template.destination_namespaces, *group_namespace))
+    namespaces = without_repeats((*template.destination_namespaces, *group_namespace))
     if not namespaces:
         raise NylError(
             Code.RESOURCE_INVALID,
@@ -64,7 +83,7 @@ def _project_from_template(context: CatalogContext, group: ApplicationGroup, tem
         "sourceRepos": [context.repository],
         **({"sourceNamespaces": list(source_namespaces)} if source_namespaces else {}),
         "destinations": [{**cluster, "namespace": namespace} for namespace in namespaces],
-        "clusterResourceWhitelist": _unique((*template.cluster_resource_whitelist, *generated_kinds)),
+        "clusterResourceWhitelist": without_repeats((*template.cluster_resource_whitelist, *generated_kinds)),
     }
     if template.namespace_resource_whitelist is not None:
         spec["namespaceResourceWhitelist"] = list(template.namespace_resource_whitelist)
@@ -76,7 +95,7 @@ def _project_from_definition(context: CatalogContext, definition: AppProjectDefi
     manifest = definition.manifest
     declared = manifest.get("metadata") or {}
     namespace = context.argocd.namespace
-    expected = {"apiVersion": _API_VERSION, "kind": "AppProject"}
+    expected = {"apiVersion": ARGOCD_API_VERSION, "kind": "AppProject"}
     mismatches = [
         f"its {field} is {manifest[field]}, not {value}"
         for field, value in expected.items()
@@ -102,8 +121,8 @@ def _project_with_finalizer(
     metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location
 ) -> Manifest:
     """Build an AppProject whose deletion waits for its Applications. Argo CD needs the project to delete them."""
-    kept = _unique((*(metadata.get("finalizers") or ()), _FINALIZER))
-    return synthesized("AppProject", {**metadata, "finalizers": kept}, spec, origin, at)
+    finalizers = without_repeats((*(metadata.get("finalizers") or ()), RESOURCES_FINALIZER))
+    return argocd_object("AppProject", {**metadata, "finalizers": finalizers}, spec, origin, at)
 
 
 def _definition(context: CatalogContext, group: ApplicationGroup) -> AppProjectDefinition:
