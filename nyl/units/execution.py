@@ -40,17 +40,15 @@ from nyl.units.outcomes import (
     Unknown,
     VerifyOutcome,
 )
+from nyl.units.public_outcomes import masked, public_plan, writable
 from nyl.units.validation import (
     InvalidOutcome,
-    masked,
-    public_plan,
     validate_execution,
     validate_inspection,
     validate_native,
     validate_plan,
     validate_teardown,
     validate_verification,
-    writable,
 )
 
 _Outcome = TypeVar(

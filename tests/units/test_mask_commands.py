@@ -9,8 +9,8 @@ from nyl.core.mask_commands import requested_masks, requested_values, without_co
 from nyl.core.masking import Masker, tool_masker
 from nyl.units.context import capturing_script
 from nyl.units.outcomes import Planned
+from nyl.units.public_outcomes import masked, public_plan
 from nyl.units.streams import LONGEST_LINE, LastLines, MaskedStream, Transcript
-from nyl.units.validation import masked, public_plan
 from tests.units.test_transcript import shown
 
 

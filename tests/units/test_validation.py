@@ -8,7 +8,8 @@ import pytest
 from nyl.core.structs import replace
 from nyl.project.units import OutputDeclaration
 from nyl.units.outcomes import Failed, FailureCategory, Succeeded
-from nyl.units.validation import OutputsInvalid, check_outputs, validate_inspection
+from nyl.units.output_files import OutputsInvalid, check_outputs
+from nyl.units.validation import validate_inspection
 from tests.units.building import Bench, unit
 
 WRITE = 'cat > "$NYL_OUTPUTS" <<"END"\n{}\nEND\n'
