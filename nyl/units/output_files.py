@@ -1,4 +1,10 @@
-"""Read a unit's outputs, and check them against their declarations."""
+"""Read the JSON that a unit reports, and check its outputs against their declarations.
+
+Suppose that a script writes `{"port": "80"}`, although its unit declares the output `port` as an integer.
+`read_outputs` parses the file, and `check_outputs` then raises `OutputsInvalid`, because of the type.
+
+Errors give a name, a type or a position instead of the file's text, which may contain a secret.
+"""
 
 import json
 import os
@@ -22,11 +28,18 @@ class OutputsInvalid(Exception):
 
 
 class CheckedOutputs(Struct, frozen=True):
-    """Validated outputs. `stored` contains the declared outputs that are not sensitive."""
+    """A unit's outputs, divided by their declarations. Only those in `stored` are written to nyl's state."""
 
     stored: Mapping[str, Any]
     sensitive: Mapping[str, Any]
     undeclared: tuple[str, ...]
+
+
+class MalformedAttestations(dict[str, Any]):
+    """An empty mapping in place of an unreadable attestations file. Validation reports its `reason` as a warning."""
+
+    def __init__(self, reason: str) -> None:
+        self.reason = reason
 
 
 def read_outputs(path: Path, label: str = "its outputs file") -> dict[str, Any] | None:
@@ -56,13 +69,6 @@ def read_outputs(path: Path, label: str = "its outputs file") -> dict[str, Any] 
     return value
 
 
-class MalformedAttestations(dict[str, Any]):
-    """An empty mapping in place of an unreadable attestations file. Validation reports its `reason` as a warning."""
-
-    def __init__(self, reason: str) -> None:
-        self.reason = reason
-
-
 def read_attestations(path: Path | None) -> Mapping[str, Any]:
     """Read an attestations file, if there is one. Unlike invalid outputs, a malformed file is not an error."""
     if path is None:
@@ -89,6 +95,15 @@ def check_outputs(declared: Mapping[str, OutputDeclaration], given: Mapping[str,
     )
 
 
+def to_plain_data(value: Mapping[str, Any]) -> dict[str, Any]:
+    """Round-trip a value through JSON so that no driver object reaches the engine. Raises ValueError."""
+    text = json.dumps(dict(value), allow_nan=False, ensure_ascii=False)
+    data: dict[str, Any] = json.loads(text.encode())
+    if is_deeper(data, _MAX_DEPTH):
+        raise ValueError(f"the returned data is nested more than {_MAX_DEPTH} levels deep")
+    return data
+
+
 def _read_regular_file(path: Path, label: str) -> bytes | None:
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -111,7 +126,6 @@ def _read_regular_file(path: Path, label: str) -> bytes | None:
 
 
 def _describe_json_error(error: ValueError) -> str:
-    # Report only the reason and the position, because the file's text may contain a secret.
     if isinstance(error, json.JSONDecodeError):
         return f"{error.msg} (line {error.lineno}, column {error.colno})"
     return str(error)
@@ -153,12 +167,3 @@ def _has_type(type_: str, value: Any) -> bool:
 def _normalize(type_: str, value: Any) -> Any:
     """Convert 3.0, which JSON Schema accepts as an integer, to 3."""
     return int(value) if type_ == "integer" and value is not None else value
-
-
-def _to_plain_data(value: Mapping[str, Any]) -> dict[str, Any]:
-    """Round-trip a value through JSON so that no driver object reaches the engine. Raises ValueError."""
-    text = json.dumps(dict(value), allow_nan=False, ensure_ascii=False)
-    data: dict[str, Any] = json.loads(text.encode())
-    if is_deeper(data, _MAX_DEPTH):
-        raise ValueError(f"the returned data is nested more than {_MAX_DEPTH} levels deep")
-    return data

@@ -1,4 +1,18 @@
-"""Mask the secrets in a driver's outcome."""
+"""Mask the secrets in a driver's outcome, before nyl prints or stores it.
+
+With the secret `alice`:
+
+| Function | Applies to | Example of a result |
+| --- | --- | --- |
+| `masked` | The messages of every outcome | `user *** does not exist` |
+| `public_plan` | A plan's addresses, paths, attributes and outputs | `db["***"]` |
+| `public_drift` | The description of a Terraform unit's drift | `db["***"] has changed` |
+
+nyl compares masked plans, in which deleting `db["alice"]` could equal deleting `db["bob"]`. A change or an attribute
+that is ambiguous after masking therefore records the plan's digest, and equals only one from the same plan.
+
+The functions convert a driver's values, as in `bool(change.routine)`, because a driver may return any type.
+"""
 
 import re
 from collections.abc import Callable, Mapping
@@ -31,7 +45,7 @@ from nyl.units.outcomes import (
     Volume,
     Waiting,
 )
-from nyl.units.output_files import _to_plain_data
+from nyl.units.output_files import to_plain_data
 
 _INSTANCE_KEY = re.compile(r'\["(?:[^"\\]|\\.)*"\]')
 """The `for_each` key in a Terraform address, such as `["alice"]`."""
@@ -41,26 +55,34 @@ _OUTCOMES = (
     *(Verified, NotApplied, Unknown, NativeCommand),
 )
 _DATA_FIELDS = frozenset(
-    {
-        "outputs",
-        "artifacts",
-        "attestations",
-        "progress",
-        "argv",
-        "variables",
-        "cwd",
-        "keeps",
-        "document",
-        "state_version",
-    }
+    {"outputs", "artifacts", "attestations", "progress"}  # Stored, and rejected if they contain a secret.
+    | {"argv", "variables", "cwd", "keeps", "document", "state_version"}  # Never shown.
 )
-"""The fields of `_OUTCOMES` that `masked` skips because nyl uses their exact values.
-
-Those that nyl stores, such as `Succeeded.outputs`, are rejected if they contain a secret. The others, such as
-`NativeCommand.argv`, are never shown.
-"""
+"""The fields of `_OUTCOMES` that `masked` skips because nyl uses their exact values."""
 _SAFE_FIELDS = frozenset({"digest", "category", "resources", "values", "sections", "output_losses"})
 """`masked` also skips these: `digest` and `category` have a fixed format, and `public_plan` has masked the others."""
+
+
+def masked(outcome: _Outcome, masker: Masker) -> _Outcome:
+    """Return a copy of an outcome with its secrets masked.
+
+    Every field is masked unless it is in `_DATA_FIELDS` or `_SAFE_FIELDS`, so that a new field is safe by default.
+    If a driver has subclassed an outcome, the copy has nyl's own class, because the subclass could expose secrets.
+    """
+    outcome_type: Any = next((base for base in _OUTCOMES if isinstance(outcome, base)), None)
+    if outcome_type is None:
+        return outcome
+    values = {field.name: getattr(outcome, field.name) for field in fields(outcome_type)}
+    for field in fields(outcome_type):
+        value = values[field.name]
+        if value is None and field.name in ("message", "reason"):
+            values[field.name] = "the driver reported no reason"
+        elif field.type is bool:
+            values[field.name] = bool(value)
+        elif field.name not in _DATA_FIELDS | _SAFE_FIELDS:
+            is_text = field.type in (str, str | None) and value is not None
+            values[field.name] = _mask_texts(writable(value) if is_text else value, masker)
+    return cast(_Outcome, outcome_type(**values))
 
 
 def public_plan(
@@ -100,7 +122,7 @@ def public_plan(
     return replace(plan, outputs=_public_outputs(unit, plan.outputs, masker))
 
 
-def _with_public_keys(drift: str, context: UnitContext) -> str:
+def public_drift(drift: str, context: UnitContext) -> str:
     """Mask the runner's values in the keys of Terraform addresses, as `public_plan` does, because drift is stored."""
     runner_values = context.runner_values
     if runner_values is None:
@@ -109,31 +131,9 @@ def _with_public_keys(drift: str, context: UnitContext) -> str:
     return _INSTANCE_KEY.sub(lambda key: runner_values.mask(key[0]), context.masker.mask(writable(drift)))
 
 
-def masked(answer: _Outcome, masker: Masker) -> _Outcome:
-    """Return a copy of an outcome with its secrets masked.
-
-    Every field is masked unless it is in `_DATA_FIELDS` or `_SAFE_FIELDS`, so that a new field is safe by default.
-    If a driver has subclassed an outcome, the copy has nyl's own class, because the subclass could expose secrets.
-    """
-    outcome_type: Any = next((base for base in _OUTCOMES if isinstance(answer, base)), None)
-    if outcome_type is None:
-        return answer
-    values = {field.name: getattr(answer, field.name) for field in fields(outcome_type)}
-    for field in fields(outcome_type):
-        value = values[field.name]
-        if value is None and field.name in ("message", "reason"):
-            values[field.name] = "the driver reported no reason"
-        elif field.type is bool:
-            values[field.name] = bool(value)
-        elif field.name not in _DATA_FIELDS | _SAFE_FIELDS:
-            is_text = field.type in (str, str | None) and value is not None
-            values[field.name] = _mask_texts(writable(value) if is_text else value, masker)
-    return cast(_Outcome, outcome_type(**values))
-
-
-def writable(said: object) -> str:
+def writable(value: object) -> str:
     """Convert a value to text that encodes as UTF-8. File names may contain surrogate escapes."""
-    return str(said).encode(errors="backslashreplace").decode()
+    return str(value).encode(errors="backslashreplace").decode()
 
 
 def _public_section(section: PlanSection, masker: Masker) -> PlanSection:
@@ -147,11 +147,6 @@ def _public_file(file: ChangedFile | None, masker: Masker) -> ChangedFile | None
 def _public_change(
     change: ResourceChange, public_address: Callable[[object], str], masker: Masker, plan_digest: str
 ) -> ResourceChange:
-    """Mask a change, without making it equal to a different one.
-
-    Deleting `db["alice"]` and deleting `db["bob"]` may both become `db["***"]`, and nyl compares masked plans. Such a
-    change therefore records the plan's digest, and equals only a change from the same plan.
-    """
     return ResourceChange(
         address=public_address(change.address),
         action=ResourceAction(change.action),
@@ -175,12 +170,11 @@ def _public_volume(volume: Volume, public_address: Callable[[object], str]) -> V
 
 def _public_outputs(unit: ResolvedUnit, outputs: Mapping[str, Any], masker: Masker) -> dict[str, Any]:
     public_names = {name for name, declared in unit.outputs.items() if not declared.sensitive}
-    plain = _to_plain_data({name: value for name, value in outputs.items() if name in public_names})
+    plain = to_plain_data({name: value for name, value in outputs.items() if name in public_names})
     return {name: value for name, value in plain.items() if not masker.reveals({name: value})}
 
 
 def _public_attributes(attributes: Mapping[str, str], masker: Masker, plan_digest: str) -> dict[str, str]:
-    """Mask a resource's attributes. As in `_public_change`, the plan's digest keeps masked values from being equal."""
     public = {}
     for pointer, value in attributes.items():
         name = masker.mask(writable(pointer))
