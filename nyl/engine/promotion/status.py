@@ -4,40 +4,49 @@ For each PromotionPath, such as one from dev to prod, the status has the last pr
 dev that are `ready` or still `waiting`, and the next `command`: a reconcile of prod, or another promotion. Promotions
 into an environment are numbered by their `sequence`.
 
+A `ready` version can still fail `nyl promote`'s validation of the target, as when its units read a value that the path
+no longer has. Finding that out would mean fetching and rendering the version's commit. Missing values are therefore
+checked only if the path promotes no commit, because the target's units are then those that the status already has.
+
 `States` reads nyl's state of each environment, whereas a `SettledState` is one version of the path's source.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 
 from nyl.core.diagnostics import NylError, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, PendingPromotion, PromotionStatus, PromotionSummary
+from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.states import States, declared_environment
 from nyl.engine.promotion.decision import PromoteRequest, Search, is_applied, read_states, rejection_notice
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledState, unsettled_reason
+from nyl.engine.promotion.values import lacking_values
 from nyl.engine.rules.deployment import deployment_problem
 from nyl.project.resources import Environment, PromotionPath
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 
+Prepare = Callable[[str], PreparedEnvironment]
+"""Given an environment's name, returns its validated units at its source commit. Raises NylError."""
+
 
 def with_promotions(
-    states: States, sections: Sequence[EnvironmentReport], revision: str | None
+    states: States, sections: Sequence[EnvironmentReport], revision: str | None, prepare: Prepare | None = None
 ) -> tuple[EnvironmentReport, ...]:
     """Add the status of the paths that lead to each environment. This never changes the exit code."""
     paths = {section.environment: states.workspace.worktree.paths_to(section.environment) for section in sections}
     sources = [path.from_environment for incoming in paths.values() for path in incoming]
     states.batch([*paths, *sources])  # fetch their states together
-    return tuple(
-        replace(section, promotions=tuple(_status(states, path, revision) for path in paths[section.environment]))
-        for section in sections
-    )
+    status_of = partial(_status, states, revision=revision, prepare=prepare)
+    return tuple(replace(each, promotions=tuple(map(status_of, paths[each.environment]))) for each in sections)
 
 
-def _status(states: States, path: PromotionPath, revision: str | None) -> PromotionStatus:
+def _status(states: States, path: PromotionPath, revision: str | None, prepare: Prepare | None) -> PromotionStatus:
     """Return a path's status, or only its record at `revision`, a past state commit. Errors become its `detail`."""
     status = PromotionStatus(path.name, path.from_environment)
     try:
@@ -55,7 +64,8 @@ def _status(states: States, path: PromotionPath, revision: str | None) -> Promot
         advises_reconcile = bool(status.command)
         if record and advises_reconcile:
             status = _warn_if_rejected(status, search, record)
-        return _with_pending(status, search, is_paused=is_paused)
+        promotes_commit = environment.source.promotion_path == path.name
+        return _with_pending(status, search, None if promotes_commit else prepare, is_paused=is_paused)
     except NylError as error:
         return replace(status, detail=f"Cannot check for pending promotions. {error.diagnostic.message}")
 
@@ -114,8 +124,13 @@ def summarize_record(record: PromotionRecord, target: StateSnapshot, environment
     )
 
 
-def _with_pending(status: PromotionStatus, search: Search, *, is_paused: bool) -> PromotionStatus:
-    """Add the source's unpromoted versions. The newest can be `waiting` while an older one is `ready`."""
+def _with_pending(
+    status: PromotionStatus, search: Search, prepare: Prepare | None, *, is_paused: bool
+) -> PromotionStatus:
+    """Add the source's unpromoted versions. The newest can be `waiting` while an older one is `ready`.
+
+    With `prepare`, a version is not ready if it lacks a value that the target reads.
+    """
     source_versions = search.states
     if source_versions.current is None:
         status = replace(status, detail=unsettled_reason(source_versions))
@@ -134,7 +149,21 @@ def _with_pending(status: PromotionStatus, search: Search, *, is_paused: bool) -
     ready = search.find()
     if ready is None:
         return status
+    if prepare and (values := _lacking_values_in_use(search.path, ready, prepare)):
+        reason = f"it has no value for {enumerated(values)}, which {search.path.to_environment} reads"
+        return replace(status, waiting=status.waiting or _pending(ready, (reason,)))
     return replace(status, ready=_pending(ready), command=Sentence(command("promote", path=status.path)))
+
+
+def _lacking_values_in_use(path: PromotionPath, version: SettledState, prepare: Prepare) -> list[str]:
+    """Return the names of the values that the target's units read from a path, and that a version lacks."""
+    lacking = lacking_values(path, version)
+    if not lacking:
+        return []
+    with suppress(NylError):  # The environment's own section reports this error.
+        references = (each for unit in prepare(path.to_environment).units.values() for each in unit.promotions)
+        return sorted({each.value for each in references if each.path == path.name and each.value in lacking})
+    return []
 
 
 def _pending(version: SettledState, waits_for: tuple[str, ...] = ()) -> PendingPromotion:
