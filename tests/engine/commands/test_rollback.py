@@ -26,7 +26,7 @@ TEARDOWN = replace(REQUEST, deletions=DeletionChoice(teardown=True))
 
 
 def report(code=None, severity=Severity.WARNING, action=Action.EXECUTE, **fields):
-    problems = (Diagnostic(code, "", Sentence(command("reconcile", "dev")), severity),) if code else ()
+    problems = (Diagnostic(code, "", Sentence(command("reconcile", "dev")), severity, unit="web"),) if code else ()
     section = EnvironmentReport("dev", (UnitReport("web", "Command", action),), diagnostics=problems, **fields)
     return Report(ReportKind.PLAN, (section,))
 
@@ -48,6 +48,7 @@ def engine(monkeypatch):
         "a change": (FOLLOWING, TEARDOWN, report(), None),
         "a unit that will wait": (PARTIAL, REQUEST, report(exit_hints=(Exit.WAITING,)), None),
         "a failed plan": (FOLLOWING, REQUEST, report(Code.USAGE, Severity.ERROR), "its plan failed"),
+        "a denied plan": (FOLLOWING, REQUEST, report(Code.POLICY_DENIED, Severity.ERROR), "restored version of web"),
         "a promotion": (PROMOTED, REQUEST, report(), None),
         "an untested version": (PROMOTED, REQUEST, report(Code.PROMOTE_NO_EVIDENCE), "does not qualify"),
         "a refused promotion": (PROMOTED, REQUEST, report(Code.PROMOTE_ROLLBACK), "does not qualify"),

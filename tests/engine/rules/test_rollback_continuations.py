@@ -36,6 +36,18 @@ def test_a_fix_keeps_only_its_permissions(line, expected):
     assert rewritten(diagnostics=(problem,)).diagnostics[0].fix == f"`{expected or line}`"
 
 
+def test_a_denial_offers_another_policy_or_a_hold():
+    denial = Diagnostic(Code.POLICY_DENIED, "Denied.", "fix the unit", unit="db")
+    change_policy, hold = rewritten(diagnostics=(denial,)).diagnostics[0].fix.split("; ")
+    assert change_policy.endswith(f"allows this plan, pull it, then run `{ROLLBACK}`")
+    assert hold.endswith(f"run `nyl hold -e prod --unit db --reason rollback`, then `{ROLLBACK}`")
+
+
+def test_a_denied_teardown_can_still_be_abandoned():
+    fix = Sentence(parse_command("nyl recover -e prod --unit db --abandon-teardown"))
+    assert rewritten(diagnostics=(Diagnostic(Code.POLICY_DENIED, "Denied.", fix, unit="db"),)).diagnostics[0].fix == fix
+
+
 def test_the_approval_of_a_teardown_names_its_unit():
     fix = Sentence(parse_command("nyl reconcile -e prod --allow-teardown"))
     problem = Diagnostic(Code.TEARDOWN_PENDING, "Stopped.", fix, unit="cache")
