@@ -1,6 +1,6 @@
 import pytest
 
-from nyl.git.process import git_environment, with_config, without_user_config
+from nyl.git.variables import git_environment, with_config, without_user_config
 
 
 def _config(variables: dict[str, str]) -> list[tuple[str, str]]:

@@ -21,11 +21,12 @@ from nyl.core.structs import replace
 from nyl.core.system import file_lock
 from nyl.git.config import comparable_url
 from nyl.git.local_refs import REF_FORMAT, parse_refs
-from nyl.git.process import DEFAULT_TIMEOUT, gitpython_commands, start_failed
+from nyl.git.process import gitpython_commands, start_failed
 from nyl.git.refs import check_url, is_local, without_credentials
 from nyl.git.remote.network import NetworkCommand, run_network_command, succeeded, unavailable
 from nyl.git.remote.remotes import FETCH_OPTIONS, Remote
 from nyl.git.repository import Repository, project_url
+from nyl.git.variables import DEFAULT_TIMEOUT
 
 if TYPE_CHECKING:
     from git.cmd import Git

@@ -22,10 +22,11 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, NylErrors
 from nyl.core.structs import replace
 from nyl.core.tracing import trace_error
-from nyl.git.process import DEFAULT_TIMEOUT, TIMED_OUT, GitResult
+from nyl.git.process import TIMED_OUT, GitResult
 from nyl.git.remote.stalls import TOO_SLOW, StallDetector, without_progress
 from nyl.git.repository import Repository
 from nyl.git.updates import always
+from nyl.git.variables import DEFAULT_TIMEOUT
 
 CANCELLED = -1001
 """The exit code reported for a fetch that was stopped because the command was cancelled."""

@@ -37,7 +37,7 @@ from nyl.core.structs import replace
 from nyl.core.system import file_lock
 from nyl.git.graph import read_nodes, record_nodes
 from nyl.git.local_refs import list_refs, parse_refs
-from nyl.git.process import DEFAULT_TIMEOUT, GitResult
+from nyl.git.process import GitResult
 from nyl.git.refs import check_url, is_local, without_credentials
 from nyl.git.remote.commit_requests import bans_filter, commit_fetch, scratch_repository, treeless
 from nyl.git.remote.namespaces import COMMITS, FETCHED, locked_namespace
@@ -52,6 +52,7 @@ from nyl.git.remote.network import (
 from nyl.git.repository import Repository, demands_signature
 from nyl.git.shallow import boundary, is_boundary_locked, preserving_history, remove_from_boundary
 from nyl.git.updates import CommitFetch, PushResult, RefStatus, RefUpdate, always, matching
+from nyl.git.variables import DEFAULT_TIMEOUT
 
 _STALE_LOCK_SECONDS = 2.0
 """The age at which a ref lock is considered abandoned. A running Git process releases it almost immediately."""

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from nyl.git.process import low_speed_variables
+from nyl.git.variables import low_speed_variables
 
 TOO_SLOW = "Operation too slow"
 """The error with which curl ends a stalled HTTP request."""

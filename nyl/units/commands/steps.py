@@ -349,7 +349,7 @@ def _fingerprint_problem(result: ToolResult, limit: timedelta) -> str | None:
 
 def _without_hook_variables(environ: Mapping[str, str]) -> dict[str, str]:
     """Remove the GIT_* variables that nyl also hides from Git, such as the GIT_DIR that Git sets for a hook."""
-    from nyl.git.process import git_environment
+    from nyl.git.variables import git_environment
 
     kept = git_environment(environ)
     return {name: value for name, value in environ.items() if not name.startswith("GIT_") or name in kept}
