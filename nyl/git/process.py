@@ -1,13 +1,14 @@
-"""Run Git processes in a predictable, non-interactive environment, with timeouts and guaranteed cleanup.
+"""Run Git processes with timeouts and guaranteed cleanup.
 
     gateway = Gateway.from_environ(environ)
     result = gateway.run(["rev-parse", "HEAD"], directory, timeout=10)
+    if result.code != 0:
+        raise command_failed(["rev-parse", "HEAD"], result)
 
-`git_environment` builds the environment. `Gateway.run` waits for Git, and does not raise if Git fails: the caller can
-pass the result to `command_failed`. `Gateway.start` returns a running process, which the caller must `stop`.
+For a long-lived process, such as `git cat-file --batch`, call `Gateway.start` and later `stop`.
 
-Git is normally started with `Popen`. GitPython is slow to import, so it is used only for *mirrors*, which are nyl's
-bare copies of repositories other than the project's.
+Git is normally started with `Popen`. GitPython is slow to import, so it is used only for nyl's cached copies of
+repositories other than the project's, through `Gateway.with_gitpython` and `gitpython_commands`.
 """
 
 import os
@@ -30,21 +31,19 @@ from nyl.core.process.supervision import group_is_alive, signal_group, start_det
 from nyl.core.structs import replace
 from nyl.core.tracing import trace_command
 from nyl.git.refs import without_credentials
-from nyl.git.variables import _with_users_hooks, git_environment, with_config, without_user_config
+from nyl.git.variables import git_environment, with_config, with_users_hooks, without_user_config
 
 if TYPE_CHECKING:
     from git.cmd import Git
 
-_import_lock = threading.Lock()
+_gitpython_import_lock = threading.Lock()
 
 TIMED_OUT = -1000
 """The exit code reported for a command that timed out."""
 
 _SLOW_SECONDS = 2.0
 _POLL_SECONDS = 0.2
-
-_CLEANUP_SECONDS = 2.0
-"""The time between SIGTERM and SIGKILL."""
+_TERM_TO_KILL_SECONDS = 2.0
 
 Process: TypeAlias = "Popen[bytes]"
 
@@ -78,10 +77,10 @@ class GitCalls(Struct):
         self.commands.append(command)
 
 
-def _start_at_once(
+def _start_with_popen(
     arguments: Sequence[str], cwd: Path, variables: Mapping[str, str], _unset: frozenset[str]
 ) -> Process:
-    """Start Git with `Popen` instead of GitPython. This replaces the whole environment, so nothing has to be unset."""
+    """Start Git. `Popen` replaces the whole environment, so nothing has to be unset."""
     return Popen(
         ["git", *arguments], cwd=cwd, env=variables, stdin=PIPE, stdout=PIPE, stderr=PIPE, start_new_session=True
     )
@@ -94,7 +93,7 @@ class Gateway(Struct, frozen=True):
     unset: frozenset[str]
     """The variables that Git must not inherit, such as GIT_DIR. GitPython would otherwise pass them on."""
     calls: GitCalls = msgspec.field(default_factory=GitCalls)
-    start_git: Start = _start_at_once
+    start_git: Start = _start_with_popen
     is_cancelled: Callable[[], bool] = lambda: False
     """Returns whether the nyl command was cancelled. Network commands check this to stop a slow fetch."""
     deadline: float | None = None
@@ -111,7 +110,7 @@ class Gateway(Struct, frozen=True):
         return cls(variables, unset, calls or GitCalls())
 
     def with_config(self, settings: Iterable[tuple[str, str]]) -> "Gateway":
-        """Return a copy with additional command-scope settings."""
+        """Return a copy with additional settings, as `git -c` would pass them."""
         return replace(self, variables=with_config(self.variables, settings))
 
     def without_user_config(self) -> "Gateway":
@@ -126,7 +125,7 @@ class Gateway(Struct, frozen=True):
 
     def with_users_hooks(self) -> "Gateway":
         """Return a copy in which Git finds the user's hooks, which are otherwise disabled through core.hooksPath."""
-        return replace(self, variables=_with_users_hooks(self.variables))
+        return replace(self, variables=with_users_hooks(self.variables))
 
     def start(self, arguments: Sequence[str], cwd: Path, extra: Mapping[str, str] | None = None) -> Process:
         """Start Git in a new session, so it cannot prompt. Raises NYL-GIT-UNAVAILABLE or NYL-GIT-FAILED."""
@@ -161,103 +160,10 @@ class Gateway(Struct, frozen=True):
         return GitResult(code, stdout, without_credentials(stderr.decode(errors="replace").strip()))
 
 
-def gitpython_commands(run: Callable[..., object]) -> "Git":
-    """Return a GitPython object that only builds command lines, and passes them to `run`. Raises OSError.
-
-    For example, `git.fetch("origin", prune=True)` calls `run("fetch", "--prune", "origin")`.
-    """
-    _import_gitpython()
-    from git.cmd import Git
-
-    class SupervisedGit(Git):
-        def execute(self, command: Sequence[str], *_: Any, **__: Any) -> Any:
-            return run(*command[1:])
-
-    return SupervisedGit()
-
-
-def start_failed(error: OSError) -> NylError:
-    """Return the error for a Git process that could not be started."""
-    if isinstance(error, FileNotFoundError | PermissionError):
-        code = Code.GIT_UNAVAILABLE
-        fix = "install Git 2.31 or newer and make sure that `git` is on PATH"
-    else:
-        code = Code.GIT_FAILED
-        fix = "check the system's resource limits with `ulimit -a`, then try again"
-    return NylError(code, f"Git could not be started: {error}.", fix)
-
-
-def stop(process: Process) -> None:
-    """Stop a Git process and its process group. Git removes its lock files on SIGTERM, so that signal comes first."""
-    # Signal the whole group. Git's children, such as ssh, would otherwise keep running with Git's pipes open.
-    signal_group(process.pid, signal.SIGTERM)
-    deadline = time.monotonic() + _CLEANUP_SECONDS
-    try:
-        with suppress(TimeoutExpired):
-            process.wait(_CLEANUP_SECONDS)
-        while group_is_alive(process.pid) and time.monotonic() < deadline:
-            time.sleep(0.01)
-    finally:
-        signal_group(process.pid, signal.SIGKILL)
-        process.kill()
-    process.wait()
-    for pipe in (process.stdin, process.stdout, process.stderr):
-        if pipe is not None:
-            try:
-                pipe.close()
-            except OSError:
-                continue
-
-
-def command_failed(arguments: Sequence[str], result: GitResult) -> NylError:
-    """Return NYL-GIT-FAILED for a command with a non-zero exit code."""
-    shown = without_credentials(" ".join(arguments[:6])) + (" ..." if len(arguments) > 6 else "")
-    tail = "\n".join(result.stderr.splitlines()[-5:])
-    how = "timed out" if result.code == TIMED_OUT else f"exited with code {result.code}"
-    return NylError(
-        Code.GIT_FAILED,
-        f"`git {shown}` {how}" + (f": {tail}" if tail else "."),
-        "fix the error reported by Git and run the command again",
-    )
-
-
-def _start_with_gitpython(
-    arguments: Sequence[str], cwd: Path, variables: Mapping[str, str], unset: frozenset[str]
-) -> Process:
-    git = _import_gitpython()(str(cwd))
-    from git.exc import GitCommandNotFound
-
-    # GitPython can only add to this process's environment, so `env -u` removes the unwanted variables.
-    unwanted = (unset | os.environ.keys()) - variables.keys()  # noqa: TID251
-    removals = [option for name in sorted(unwanted) for option in ("-u", name)]
-    command = [*(["env", *removals] if removals else []), "git", *arguments]
-    try:
-        handle = git.execute(command, as_process=True, istream=PIPE, env=dict(variables), start_new_session=True)
-    except GitCommandNotFound as error:
-        raise FileNotFoundError(str(error)) from error
-    # Take ownership: the handle would kill the process when it is garbage collected.
-    process = handle.proc
-    handle.proc = None
-    return cast(Process, process)
-
-
-def _import_gitpython() -> "type[Git]":
-    with _import_lock:
-        # Importing GitPython runs `git version` in nyl's process group, where Ctrl-C would kill it. Block the signals,
-        # because the child process inherits the mask.
-        mask = signal.pthread_sigmask(signal.SIG_BLOCK, CANCELLING_SIGNALS)
-        try:
-            from git.cmd import Git
-        except ImportError as error:  # Git is not installed.
-            raise FileNotFoundError(str(error).strip().splitlines()[0].rstrip(".")) from error
-        finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-    return Git
-
-
 def _wait_for_exit(
     process: Process, stdin: bytes, timeout: float | None, on_slow: Callable[[], None] | None, watch: Watch | None
 ) -> tuple[bytes, bytes, int]:
+    """Return Git's standard output, standard error and exit code."""
     if timeout is None and on_slow is None and watch is None:
         return *process.communicate(stdin), process.returncode
     if stdin:
@@ -283,3 +189,98 @@ def _wait_for_exit(
 def _feed(pipe: IO[bytes], data: bytes) -> None:
     with suppress(OSError), pipe:  # Git may exit before it has read everything.
         pipe.write(data)
+
+
+def stop(process: Process) -> None:
+    """Stop a Git process and its process group. Git removes its lock files on SIGTERM, so that signal comes first."""
+    # Signal the whole group. Git's children, such as ssh, would otherwise keep running with Git's pipes open.
+    signal_group(process.pid, signal.SIGTERM)
+    deadline = time.monotonic() + _TERM_TO_KILL_SECONDS
+    try:
+        with suppress(TimeoutExpired):
+            process.wait(_TERM_TO_KILL_SECONDS)
+        while group_is_alive(process.pid) and time.monotonic() < deadline:
+            time.sleep(0.01)
+    finally:
+        signal_group(process.pid, signal.SIGKILL)
+        process.kill()
+    process.wait()
+    for pipe in (process.stdin, process.stdout, process.stderr):
+        if pipe is not None:
+            with suppress(OSError):
+                pipe.close()
+
+
+def start_failed(error: OSError) -> NylError:
+    """Return the error for a Git process that could not be started."""
+    if isinstance(error, FileNotFoundError | PermissionError):
+        code = Code.GIT_UNAVAILABLE
+        fix = "install Git 2.31 or newer and make sure that `git` is on PATH"
+    else:
+        code = Code.GIT_FAILED
+        fix = "check the system's resource limits with `ulimit -a`, then try again"
+    return NylError(code, f"Git could not be started: {error}.", fix)
+
+
+def command_failed(arguments: Sequence[str], result: GitResult) -> NylError:
+    """Return NYL-GIT-FAILED for a command with a non-zero exit code."""
+    shown = without_credentials(" ".join(arguments[:6])) + (" ..." if len(arguments) > 6 else "")
+    tail = "\n".join(result.stderr.splitlines()[-5:])
+    how = "timed out" if result.code == TIMED_OUT else f"exited with code {result.code}"
+    return NylError(
+        Code.GIT_FAILED,
+        f"`git {shown}` {how}" + (f": {tail}" if tail else "."),
+        "fix the error reported by Git and run the command again",
+    )
+
+
+# GitPython
+
+
+def gitpython_commands(run: Callable[..., object]) -> "Git":
+    """Return a GitPython object that only builds command lines, and passes them to `run`. Raises OSError.
+
+    For example, `git.fetch("origin", prune=True)` calls `run("fetch", "--prune", "origin")`.
+    """
+    _import_gitpython()
+    from git.cmd import Git
+
+    class SupervisedGit(Git):
+        def execute(self, command: Sequence[str], *_: Any, **__: Any) -> Any:
+            return run(*command[1:])
+
+    return SupervisedGit()
+
+
+def _start_with_gitpython(
+    arguments: Sequence[str], cwd: Path, variables: Mapping[str, str], unset: frozenset[str]
+) -> Process:
+    git = _import_gitpython()(str(cwd))
+    from git.exc import GitCommandNotFound
+
+    # GitPython can only add to this process's environment, so `env -u` removes the unwanted variables.
+    unwanted = (unset | os.environ.keys()) - variables.keys()  # noqa: TID251
+    removals = [option for name in sorted(unwanted) for option in ("-u", name)]
+    command = [*(["env", *removals] if removals else []), "git", *arguments]
+    try:
+        handle = git.execute(command, as_process=True, istream=PIPE, env=dict(variables), start_new_session=True)
+    except GitCommandNotFound as error:
+        raise FileNotFoundError(str(error)) from error
+    # Take ownership: the handle would kill the process when it is garbage collected.
+    process = handle.proc
+    handle.proc = None
+    return cast(Process, process)
+
+
+def _import_gitpython() -> "type[Git]":
+    with _gitpython_import_lock:
+        # Importing GitPython runs `git version` in nyl's process group, where Ctrl-C would kill it. Block the signals,
+        # because the child process inherits the mask.
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, CANCELLING_SIGNALS)
+        try:
+            from git.cmd import Git
+        except ImportError as error:  # Git is not installed.
+            raise FileNotFoundError(str(error).strip().splitlines()[0].rstrip(".")) from error
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    return Git

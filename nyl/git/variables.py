@@ -1,4 +1,14 @@
-"""Build the environment variables of Git processes."""
+"""Build the environment variables of Git processes, so that Git behaves the same wherever nyl is started.
+
+Suppose that nyl runs in a pre-push hook, for which Git sets GIT_DIR, and that the user has enabled `fetch.prune`. With
+the result of `git_environment`, nyl's Git commands do not inherit that directory, and prune nothing.
+
+Settings are passed in Git's *command scope*. Like `git -c`, it overrides all configuration files:
+
+    GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=fetch.prune GIT_CONFIG_VALUE_0=false
+
+`with_config`, `without_user_config` and `with_users_hooks` each return an adjusted copy of these variables.
+"""
 
 from collections.abc import Iterable, Mapping
 
@@ -17,8 +27,7 @@ _INHERITED_GIT_VARIABLES = frozenset(
     }
 )
 _INHERITED_GIT_PREFIXES = ("GIT_SSL_", "GIT_HTTP_", "GIT_PYTHON_")
-_COMMAND_SCOPE = ("GIT_CONFIG_COUNT", "GIT_CONFIG_KEY_", "GIT_CONFIG_VALUE_")
-"""The variables of Git's *command scope*. Like `git -c`, their settings override all configuration files."""
+_COMMAND_SCOPE_PREFIXES = ("GIT_CONFIG_COUNT", "GIT_CONFIG_KEY_", "GIT_CONFIG_VALUE_")
 
 _NO_HOOKS = ("core.hooksPath", "/dev/null")
 _OVERRIDES = (
@@ -46,20 +55,28 @@ _OVERRIDES = (
     ("receive.autogc", "false"),
     ("advice.addEmbeddedRepo", "false"),
 )
+_EXACT_CHECKOUT_SETTINGS = (
+    ("core.autocrlf", "false"),
+    ("core.eol", "lf"),
+    ("core.attributesFile", "/dev/null"),
+    ("core.excludesFile", "/dev/null"),
+    ("core.symlinks", "true"),
+    ("core.fileMode", "true"),
+    ("core.trustctime", "true"),
+)
 
 DEFAULT_TIMEOUT = 60.0
 """The seconds after which a transfer without progress fails."""
 
-_LOW_SPEED = 10
-"""The bytes per second below which an HTTP request counts as stalled. A server's keepalive packets stay below it."""
+_MIN_BYTES_PER_SECOND = 10
+"""The speed below which an HTTP request counts as stalled. A server's keepalive packets stay below it."""
 
 
 def git_environment(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment variables for Git processes, so that Git behaves the same wherever nyl is started.
+    """Return the environment variables for Git processes, given nyl's own.
 
-    Most GIT_* variables are removed, such as GIT_AUTHOR_DATE, or the GIT_DIR and GIT_INDEX_FILE that Git sets for a
-    hook. Those for transports, TLS and configuration files are inherited. Prompts, translations and optional locks
-    are turned off.
+    Of the GIT_* variables, only those for transports, TLS and configuration files are inherited. Prompts, translations
+    and optional locks are turned off.
 
     The user's command-scope settings are kept too, but nyl's overrides come later and take precedence. They disable
     hooks, signing, pruning, implicit pushes and garbage collection.
@@ -80,7 +97,7 @@ def git_environment(environ: Mapping[str, str]) -> dict[str, str]:
 
 def low_speed_variables(seconds: int) -> dict[str, str]:
     """Return the environment variables that end an HTTP request after it has stalled for this long."""
-    return {"GIT_HTTP_LOW_SPEED_LIMIT": str(_LOW_SPEED), "GIT_HTTP_LOW_SPEED_TIME": str(seconds)}
+    return {"GIT_HTTP_LOW_SPEED_LIMIT": str(_MIN_BYTES_PER_SECOND), "GIT_HTTP_LOW_SPEED_TIME": str(seconds)}
 
 
 def with_config(variables: Mapping[str, str], settings: Iterable[tuple[str, str]]) -> dict[str, str]:
@@ -99,25 +116,13 @@ def without_user_config(variables: Mapping[str, str]) -> dict[str, str]:
     """Disable user and system configuration and attributes, for byte-exact checkouts."""
     kept = {name: value for name, value in variables.items() if not name.startswith("GIT_CONFIG_")}
     kept.update(GIT_CONFIG_GLOBAL="/dev/null", GIT_CONFIG_NOSYSTEM="1", GIT_ATTR_NOSYSTEM="1")
-    return with_config(
-        kept,
-        (
-            *_OVERRIDES,
-            ("core.autocrlf", "false"),
-            ("core.eol", "lf"),
-            ("core.attributesFile", "/dev/null"),
-            ("core.excludesFile", "/dev/null"),
-            ("core.symlinks", "true"),
-            ("core.fileMode", "true"),
-            ("core.trustctime", "true"),
-        ),
-    )
+    return with_config(kept, (*_OVERRIDES, *_EXACT_CHECKOUT_SETTINGS))
 
 
-def _with_users_hooks(variables: Mapping[str, str]) -> dict[str, str]:
+def with_users_hooks(variables: Mapping[str, str]) -> dict[str, str]:
     """Remove the core.hooksPath override, so that Git reports the user's hooks directory."""
     settings = [setting for setting in _command_scope_settings(variables) if setting != _NO_HOOKS]
-    kept = {name: value for name, value in variables.items() if not name.startswith(_COMMAND_SCOPE)}
+    kept = {name: value for name, value in variables.items() if not name.startswith(_COMMAND_SCOPE_PREFIXES)}
     return with_config(kept, settings)
 
 

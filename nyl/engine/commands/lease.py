@@ -52,7 +52,7 @@ def show_lease(workspace: Workspace, environment: str) -> Report:
     `evidence`, so that `nyl recover --accept` can use its checkpoint.
     """
     access = recorded_store(workspace, environment).access
-    tips = access.look()  # One fetch returns the commits of all the environment's refs.
+    tips = access.fetch_tips()  # One fetch returns the commits of all the environment's refs.
     lease = access.lease(tips)
     evidence_runs = sorted(tips.of_runs(RunRefKind.EVIDENCE))
     runs = access.coordination.runs(tips, known={})
@@ -149,7 +149,7 @@ def _find_undeclared(states: States, name: str, unknown_name: NylError) -> State
     store = states.unchecked_at(name, default_location)
     access = store.access
     try:
-        tips = access.look()
+        tips = access.fetch_tips()
     except NylError as unreachable:
         raise _lookup_error(unknown_name, unreachable) from unreachable
     if not tips.commits:

@@ -335,14 +335,14 @@ def _delete_refs(states: States, request: TeardownRequest, expected_commit: str 
     if delete_refs(store.access, transaction.request, request.wait_lease, expected_commit):
         return
     # If the state is gone, another removal has already deleted it.
-    if store.access.look().state:
+    if store.access.fetch_tips().state:
         raise changed_error(name, how="updated")
 
 
 def _clean_up(states: States, request: TeardownRequest) -> EnvironmentReport:
     """Delete the refs of a command that outlived the preview's removal, or warn if they have results."""
     name = request.environment
-    refs = states.store_at(name, StateLocation.of_preview(name)).access.look()
+    refs = states.store_at(name, StateLocation.of_preview(name)).access.fetch_tips()
     if refs.state:  # The state ref exists, although no preview was found on it.
         return EnvironmentReport(name, preview=PreviewReport(name))
     result_warnings = tuple(late_run_warnings(states, name, refs.commits))

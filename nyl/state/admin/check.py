@@ -185,12 +185,12 @@ def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
 
     `state_commits` fails if the two state refs disagree. A fetch can see half of a push, so retry once.
     """
-    tips = access.look()  # fetches all of the environment's refs
+    tips = access.fetch_tips()
     access.fetch_history(*tips.state)
     try:
         return tips, access.state_commits(tips, limit=None)
     except NylError:
-        tips = access.look()
+        tips = access.fetch_tips()
         return tips, access.state_commits(tips, limit=None)
 
 

@@ -37,7 +37,7 @@ def _delete(access: StateAccess, leased: RefTips) -> bool:
         if result.accepted:
             return True
         # The response may have been lost, or taking the lease may have deleted the refs of finished runs.
-        tips = access.look()
+        tips = access.fetch_tips()
         if tips.lease != leased.lease:
             return not tips.state
         if tips.commits.items() - leased.commits.items():

@@ -7,7 +7,7 @@ All three call `local_work`, which compares the clone's refs with the remote's t
 state on the remote, and `access.repository` is the clone. The remote's tips have two sources:
 
 * `access.seen` remembers the tips of earlier fetches and pushes, in "marker" refs of this clone. It needs no network.
-* `access.look()` fetches the current tips. `access.seen.check` then rejects a history that has lost commits.
+* `access.seen.check` rejects a fetched history that has lost commits.
 
 `check_published` and `publish` start with the remembered tips, and fetch if that finds work. `drop` never fetches.
 
@@ -120,7 +120,7 @@ def check_published(access: StateAccess) -> None:
     """
     if local_work(access, access.seen.remembered_tips()).is_nothing:
         return
-    fetched = access.look()
+    fetched = access.fetch_tips()
     access.seen.check(fetched.commits)
     work = local_work(access, fetched.commits)
     if not work.is_nothing:
@@ -281,7 +281,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     if work.is_nothing:
         await_import(online, request, wait)
         return Published({})
-    fetched = access.look()
+    fetched = access.fetch_tips()
     access.seen.check(fetched.commits)
     remote_has_no_state = all(fetched.at(ref) is None for ref in access.refs.state)
     if remote_has_no_state:
@@ -308,7 +308,7 @@ def await_import(online: StateStore, request: "RunRequest", wait: timedelta | No
     published.
     """
     access = online.access
-    if breaks_of(access.lease(access.look())):
+    if breaks_of(access.lease(access.fetch_tips())):
         # With `imports=False`, `take` cannot get a broken lease. It waits until another run has imported the dead run.
         online.take(replace(request, imports=False), wait).release()
 
@@ -338,7 +338,7 @@ def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Publish
     new_tips = {**before.commits, **work.ahead}
     if not result.accepted:
         # The push may have succeeded although its response was lost.
-        after = access.look()
+        after = access.fetch_tips()
         if any(after.at(update.ref) != update.new for update in updates):
             raise push_refused(refs, result, access.remote.description)
     access.seen.remember(work.ahead)

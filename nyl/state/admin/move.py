@@ -56,7 +56,7 @@ def copy_state(
     lost the lease that distinguishes it from the target, and NYL-PUSH-REFUSED.
     """
     _check_distinct(source, target, snapshot)
-    tips = target.look()  # Fetches the target's refs.
+    tips = target.fetch_tips()
     refs = target.refs
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     target.fetch_history(*tips.state)
@@ -85,10 +85,10 @@ def copy_renamed(
     `renamed` has the documents with the new name. Evidence refs are not copied, so the caller must check that no unit
     needs one. Raises NYL-STATE-EXISTS if the copy would overwrite other results, NYL-LEASE-HELD and NYL-PUSH-REFUSED.
     """
-    tips = target.look()
+    tips = target.fetch_tips()
     paths = target.paths
     halves = _halves(target, snapshot)
-    target.check_unclaimed(tips)  # Raises if the target's lease is held or broken.
+    target.check_lease_available(tips)
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     files_by_ref = {ref: FileChanges() for ref in target.refs.state}
     desired, observed = halves
@@ -149,7 +149,7 @@ def _push(target: StateAccess, updates: list[RefUpdate], commits: dict[str, str]
     result = target.push(updates, "moved state")
     if not result.accepted:
         # The push may have succeeded although its response was lost.
-        tips_after_push = target.look()
+        tips_after_push = target.fetch_tips()
         if any(tips_after_push.at(ref) != commit for ref, commit in commits.items()):
             raise push_refused(target.refs, result, target.remote.description)
     target.seen.remember(commits)  # Lets later commands detect that a ref has lost these commits.

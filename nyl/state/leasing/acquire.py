@@ -212,7 +212,7 @@ class _Acquisition:
                 if grant is not None:
                     return grant
                 # Another run's ref blocks this run, so the lease was released again. Fetch, and wait for the other run.
-                tips = self._access.look()
+                tips = self._access.fetch_tips()
             else:
                 self._handle_failed_push(position, result, tips, expected_lease=replaced.commit)
             replaced = self._wait_until_available(tips)
@@ -228,7 +228,7 @@ class _Acquisition:
         """
         try:
             result = push.result or self._access.push(push.updates, "lease")
-            return result, self._access.look()
+            return result, self._access.fetch_tips()
         except BaseException:
             withdraw_quietly(self._access, self._committer, push.position, self._known_runs)
             raise
@@ -292,7 +292,7 @@ class _Acquisition:
         """Poll until the lease can be taken, and return the lease and the refs that the next push must replace."""
         for attempt in attempts(self._pause, limit=None, backoff=_POLLING):
             if attempt > 1:
-                tips = self._access.look()
+                tips = self._access.fetch_tips()
             lease = self._access.lease(tips)
             assessment, _, holds = self._read_status(tips, lease)
             if self._is_available(assessment):

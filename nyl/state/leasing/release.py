@@ -1,4 +1,16 @@
-"""Release a run's lease."""
+"""Release a run's lease, and delete the run's other refs or leave them for the next run.
+
+Suppose that a run has deployed `db` and pushed its transition commit. One more push deletes its lease, its run ref, and
+its *signals ref*, to which `nyl hold` pushes holds during a run. The caller chooses a method of `LeaseRelease`:
+
+    The run                                Method                       Run ref    Signals ref
+    ends normally, or did nothing          release_and_delete_refs      deleted    deleted
+    is cancelled after its transition      release_keeping_late_holds   deleted    kept if it has an unrecorded hold
+    is cancelled with progress or holds    release_for_import           kept       kept if it has a hold
+
+A hold can arrive at any time. It moves the signals ref, so that the push fails instead of deleting the hold.
+`release_for_import` then pushes again and keeps that ref. The other methods leave all refs as they are.
+"""
 
 from collections.abc import Mapping
 
@@ -24,99 +36,96 @@ class Released(Struct, frozen=True):
     late_holds: Mapping[str, Hold] = {}
     """The holds that arrived after the run's last fetch, by unit."""
     error: NylError | None = None
-    """Set by `Session.release` if it failed after the transition commit. The refs that remain block no other run."""
+    """Set if the release failed after the transition commit. The refs that remain block no other run."""
     ended: bool = True
     """False if `late_holds` prevented the release. The run must record them in a transition, and release again."""
 
 
 class LeaseRelease:
-    """Releases a run's lease. `Session` keeps the public attributes up to date, and chooses the method:
-
-    leave      a normal end, or a cancelled run with nothing to import
-    abandon    cancelled after the transition commit
-    finish     cancelled before the transition commit, with progress or holds to import
-    """
+    """Releases a run's lease. The caller updates the public attributes when it pushes a transition commit."""
 
     def __init__(self, access: StateAccess, own: OwnRefs, grant: Grant) -> None:
         self._access = access
-        self._own = own
+        self._own_refs = own
         self._grant = grant
-        self.landed = False
+        self.has_committed = False
         """Whether the transition commit was pushed. From then on the lease blocks no other run."""
-        self.consumed = Consumed()
+        self.imported_refs = Consumed()
         """The refs of imported runs, to delete together with this run's."""
-        self.reported: Mapping[str, Hold] = {}
+        self.committed_holds: Mapping[str, Hold] = {}
         """The holds that the run knew when it pushed the transition commit."""
-        self.done = False
-        """Whether the lease was released."""
+        self.is_released = False
 
-    def leave(self, handover: Handover | None = None) -> Released:
+    def release_and_delete_refs(self, handover: Handover | None = None) -> Released:
         """Release the lease, and delete the run and signals refs. If new holds have arrived, change nothing.
 
-        With `handover`, the same push can take the next environment's lease.
+        A command with several environments passes `handover`, so that the same push takes the next one's lease.
         """
-        known_holds = dict(self._own.holds)
-        ended = self._end(self._own.position, keep_run_ref=False, keep_signals=False, handover=handover)
-        return Released(late_holds=_new_holds(known_holds, self._own.holds), ended=ended)
+        known_holds = dict(self._own_refs.holds)
+        ended = self._release(self._own_refs.position, keep_run_ref=False, keep_signals=False, handover=handover)
+        return Released(late_holds=_new_holds(known_holds, self._own_refs.holds), ended=ended)
 
-    def abandon(self) -> Released:
-        """Like `leave`, but keep the signals ref if the run has read holds that the transition commit lacks."""
-        unrecorded_holds = _new_holds(self.reported, self._own.holds)
-        self._end(self._own.position, keep_run_ref=False, keep_signals=bool(unrecorded_holds))
+    def release_keeping_late_holds(self) -> Released:
+        """Release the lease and delete the run ref. Keep the signals ref for holds that the transition lacks."""
+        unrecorded_holds = _new_holds(self.committed_holds, self._own_refs.holds)
+        self._release(self._own_refs.position, keep_run_ref=False, keep_signals=bool(unrecorded_holds))
         return Released()
 
-    def finish(self) -> Released:
+    def release_for_import(self) -> Released:
         """Release the lease, but keep the run ref, marked finished, and any holds for the next run to import."""
-        finished = self._own.finish()
-        self._end(finished, keep_run_ref=True, keep_signals=bool(self._own.holds))
+        finished = self._own_refs.write_finished_run()
+        self._release(finished, keep_run_ref=True, keep_signals=bool(self._own_refs.holds))
         return Released()
 
-    def _end(self, final: Position, keep_run_ref: bool, keep_signals: bool, handover: Handover | None = None) -> bool:
+    def _release(
+        self, final: Position, keep_run_ref: bool, keep_signals: bool, handover: Handover | None = None
+    ) -> bool:
+        """Release the lease, and make `final` the run's last position. Return False if new holds prevented that."""
         new_run_commit = final.run_tip if keep_run_ref else None
-        is_released = self._push_release(new_run_commit, keep_signals, handover)
-        if is_released:
-            self._own.adopt(final)
-            self.done = True
-        return is_released
+        if not self._push_release(new_run_commit, keep_signals, handover):
+            return False
+        self._own_refs.adopt(final)
+        self.is_released = True
+        return True
 
     def _push_release(self, new_run_commit: str | None, keep_signals: bool, handover: Handover | None) -> bool:
         """Push the release, and retry after a failure. Return False if new holds prevented it.
 
         `new_run_commit` is the run ref's final commit, or None to delete that ref.
         """
-        own = self._own
-        refusals = 0
+        own_refs = self._own_refs
+        unexplained_failures = 0
         tips = self._grant.tips
-        known_holds = dict(own.holds)
+        known_holds = dict(own_refs.holds)
         sent_lease_commits = set[str | None]()
         for _ in range(_RELEASE_ATTEMPTS):
-            # Usually None, which deletes the lease. If this run took over a broken lease and has not recorded that in
-            # the state, the result is a commit that restores the broken lease, so that the next run records it.
-            new_lease_commit = lease_after(self._access, own.committer, own.position, self._grant.runs)
+            # Usually None, which deletes the lease. If this run started after `nyl lease break` and has not recorded
+            # that in the state, it is a commit that restores the broken lease, so that the next run records it.
+            new_lease_commit = lease_after(self._access, own_refs.committer, own_refs.position, self._grant.runs)
             sent_lease_commits.add(new_lease_commit)
-            updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals) + self.consumed.updates(tips)
+            updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals)
+            updates += self.imported_refs.updates(tips)
             result = handover.release(self._access, updates) if handover else self._access.push(updates, "release")
-            if own.proves(result):
+            if own_refs.is_confirmed_by(result):
                 return True
-            tips = self._access.look()
-            if self._is_released(tips, new_run_commit, sent_lease_commits):
+            tips = self._access.fetch_tips()
+            if self._shows_release(tips, new_run_commit, sent_lease_commits):
                 return True
-            have_refs_moved = own.catch_up(tips)
-            if own.holds != known_holds and not keep_signals:
-                # Deleting the signals ref now would lose the new holds. The run has to record them first, unless it
-                # leaves its run ref for an import, which can then record the holds too.
+            have_refs_moved = own_refs.catch_up(tips)
+            would_delete_new_holds = own_refs.holds != known_holds and not keep_signals
+            if would_delete_new_holds:
                 if new_run_commit is None:
                     return False
-                keep_signals = True
-            refusals = 0 if have_refs_moved else refusals + 1
-            check_refusals(self._access, refusals, result)  # Raises if no other writer explains the failures.
+                keep_signals = True  # The run that imports the run ref records the holds too.
+            unexplained_failures = 0 if have_refs_moved else unexplained_failures + 1
+            check_refusals(self._access, unexplained_failures, result)  # Raises after a few in a row.
         raise contended(self._access.refs, _RELEASE_ATTEMPTS)
 
-    def _is_released(self, tips: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
+    def _shows_release(self, tips: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
         """Check whether the fetched `tips` show that the lease is released, although no response has said so."""
-        position = self._own.position
+        position = self._own_refs.position
         # After the transition commit, another run may take the lease. Any change of the ref then counts as a release.
-        if self.landed and tips.lease != position.lease_commit:
+        if self.has_committed and tips.lease != position.lease_commit:
             return True
         # Otherwise, the lease and the run ref must have the values that one of the attempts pushed.
         run_ref = self._access.refs.run(position.run.run)
@@ -126,7 +135,7 @@ class LeaseRelease:
         self, new_lease_commit: str | None, new_run_commit: str | None, keep_signals: bool
     ) -> list[RefUpdate]:
         refs = self._access.refs
-        position = self._own.position
+        position = self._own_refs.position
         run_id = position.run.run
         updates = [RefUpdate(refs.lease, new=new_lease_commit, expected=position.lease_commit)]
         if position.run_commit is not None or new_run_commit is not None:

@@ -21,7 +21,7 @@ START_DATABASE = Batch(starting={"database": desired("database")})
 
 
 def send(runner: Runner, session: Session, unit: str = "database") -> bool:
-    return runner.store.send_holds(session.run.run, {unit: HOLD}, IDENTITY, runner.store.access.look())
+    return runner.store.send_holds(session.run.run, {unit: HOLD}, IDENTITY, runner.store.access.fetch_tips())
 
 
 @pytest.mark.slow
