@@ -232,6 +232,19 @@ def test_a_promotion_is_withdrawn_with_the_printed_command(tmp_path, after):
     assert (world.ran(), shop.live(world, PLAIN), record(world, after.path)["withdraws"]) == ([], "v2", True)
 
 
+@pytest.mark.parametrize("after", ADDED_OR_RENAMED)
+def test_a_failed_release_is_rolled_back_with_the_commands_of_the_status(tmp_path, after):
+    world = released(tmp_path, PLAIN)
+    shop.declare(world, after, "v3").unit("broken", labels={"in": "live"}, script="exit 1", idempotent=True).commit()
+    shop.build(world, after)
+    world.nyl("promote", after.path)
+    world.reconcile(*PROD, exits=3)
+    assert shop.live(world, PLAIN) == "v3"
+    for step in world.report("status", *PROD, exits=3).environment("prod")["incident"]["rollback"]:
+        world.nyl(*shlex.split(step)[1:])
+    assert shop.live(world, PLAIN) == "v2"
+
+
 @long
 def test_a_hotfix_is_rolled_back_after_the_path_was_renamed(tmp_path):
     world = released(tmp_path, PLAIN)
