@@ -14,8 +14,9 @@ from heapq import heappop, heappush
 
 from msgspec import Struct
 
+from nyl.git.deepening import fetch_commit
 from nyl.git.graph import CommitGraph, CommitNode, read_nodes
-from nyl.git.history import fetch_commit, search_history
+from nyl.git.history import search_history
 from nyl.git.updates import RefStore
 
 

@@ -18,7 +18,9 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
-from nyl.git.history import CommitFacts, fetch_merge_base, is_ancestor, merge_commits, search_history
+from nyl.git.commit_details import CommitFacts
+from nyl.git.history import is_ancestor, search_history
+from nyl.git.merges import fetch_merge_base, merge_commits
 from nyl.github.context import MERGE_GROUP, PULL_REQUEST_TARGET, PUSH, ActionsContext, PullRequest
 from nyl.state.model.commit_message import parse_transition
 

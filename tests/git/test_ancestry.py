@@ -4,26 +4,21 @@ import shutil
 
 import pytest
 
+from nyl.git.commit_details import commits_before_changes
+from nyl.git.deepening import commits_since, fetch_commit, first_parents, last_change, recent_commits
 from nyl.git.history import (
     _newest,
-    combined_merge_bases,
-    commits_before_changes,
-    commits_since,
     fetch_between,
-    fetch_commit,
-    fetch_merge_base,
     fetch_nearby,
-    first_parents,
     is_ancestor,
     is_known_ancestor,
     is_reachable,
-    last_change,
     last_shared_commits,
     precedes,
-    recent_commits,
     search_history,
     was_on_branch,
 )
+from nyl.git.merges import combined_merge_bases, fetch_merge_base
 from nyl.git.remote.local import EmbeddedRemote
 from nyl.git.remote.remotes import Remote
 from tests.engine.rules.tables import table

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.git.history import (
+from nyl.git.commit_details import (
     CommitFacts,
     CommitSummary,
     authors_by_trailer,

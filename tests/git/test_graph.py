@@ -5,7 +5,9 @@ from random import Random
 import pytest
 
 from nyl.git.commits import CommitSpec, CommitWriter, Earlier
-from nyl.git.history import fetch_commit, fetch_merge_base, is_ancestor, precedes, search_history
+from nyl.git.deepening import fetch_commit
+from nyl.git.history import is_ancestor, precedes, search_history
+from nyl.git.merges import fetch_merge_base
 from nyl.git.remote.local import EmbeddedRemote
 from nyl.git.remote.remotes import Remote
 from tests.git.building import ME

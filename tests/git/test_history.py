@@ -5,7 +5,8 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.commits import CommitSpec, CommitWriter, Earlier
-from nyl.git.history import fetch_commit, is_ancestor, is_reachable, precedes
+from nyl.git.deepening import fetch_commit
+from nyl.git.history import is_ancestor, is_reachable, precedes
 from nyl.git.remote.local import EmbeddedRemote
 from nyl.git.remote.mirrors import mirror
 from nyl.git.remote.remotes import Remote

@@ -4,7 +4,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.partial_clones import hand_over
 from nyl.git.repository import Repository
-from nyl.git.worktree.status import capture
+from nyl.git.worktree.snapshots import capture
 from tests.git.building import Scene
 
 

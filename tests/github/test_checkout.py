@@ -5,7 +5,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.history import CommitFacts, parse_commit
+from nyl.git.commit_details import CommitFacts, parse_commit
 from nyl.github.checkout import check_checkout, is_own_push, proposed_for
 from tests.github.events import BASE, HEAD, MERGE, OTHER, context, pull_request
 

@@ -20,7 +20,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.stages import environment_pipelines
 from nyl.git.history import precedes
 from nyl.state.model.commit_message import OPERATION, SOURCE_COMMIT
-from nyl.state.model.snapshot import environment_names
+from nyl.state.model.renaming import environment_names
 from nyl.state.storage.history import transitions
 
 

@@ -24,8 +24,8 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.leaving import leaving_warning
 from nyl.git.config import comparable_url
-from nyl.git.history import fetch_merge_base, merge_commits
 from nyl.git.local_refs import known_default_branch
+from nyl.git.merges import fetch_merge_base, merge_commits
 from nyl.git.repository import Repository, project_url
 from nyl.project.resources import Environment
 

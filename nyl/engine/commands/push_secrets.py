@@ -6,7 +6,7 @@ from contextlib import suppress
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.text import enumerated
-from nyl.git.history import unpublished_files
+from nyl.git.commit_details import unpublished_files
 from nyl.git.objects import ObjectReader
 from nyl.git.repository import Repository
 from nyl.project.loading.discovery import Project

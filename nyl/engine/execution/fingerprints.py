@@ -61,7 +61,7 @@ class Fingerprints(Struct):
 
     def _evaluate(self, unit: CheckedUnit, argv: tuple[str, ...], spec: Mapping[str, Any]) -> str:
         """Check out the unit's files, and run the program there with the variables that the spec requests."""
-        from nyl.git.worktree.scans import metadata_outside
+        from nyl.git.worktree.dot_git import metadata_outside
         from nyl.units.commands.steps import fingerprint
         from nyl.units.context import private_folder
 

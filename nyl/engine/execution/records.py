@@ -39,7 +39,7 @@ from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.execution_key import changed_inputs
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
-from nyl.git.worktree.status import is_snapshot_ref
+from nyl.git.worktree.snapshots import is_snapshot_ref
 from nyl.state.model.attestations import Subject
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
@@ -55,7 +55,7 @@ from nyl.state.model.documents import (
     UnitIdentity,
     Work,
 )
-from nyl.state.model.snapshot import former_names
+from nyl.state.model.renaming import former_names
 from nyl.units.outcomes import Failed, Removed, Succeeded, Uncertain
 
 

@@ -7,7 +7,8 @@ from itertools import pairwise
 
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
-from nyl.git.history import changed_blobs, commits_since, first_parents
+from nyl.git.commit_details import changed_blobs
+from nyl.git.deepening import commits_since, first_parents
 from nyl.git.partial_clones import fetch_trees
 from nyl.project.config import FILE_NAME
 from nyl.project.loading.resource_files import SUFFIXES

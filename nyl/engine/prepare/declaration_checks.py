@@ -24,7 +24,7 @@ from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.text import enumerated
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.attributes import committed_filters
-from nyl.git.history import commits_before_changes
+from nyl.git.commit_details import commits_before_changes
 from nyl.project.loading.discovery import Project
 from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.resources import Environment

@@ -23,15 +23,10 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.declarations import Declaration, Lineage, find_lineage, policy_of, selected_declaration
-from nyl.git.history import (
-    changed_blobs,
-    commit_graph,
-    deepening,
-    fetch_between,
-    fetch_merge_base,
-    lacks_parents,
-    search_history,
-)
+from nyl.git.commit_details import changed_blobs
+from nyl.git.deepening import commit_graph, deepening, lacks_parents
+from nyl.git.history import fetch_between, search_history
+from nyl.git.merges import fetch_merge_base
 from nyl.project.config import FILE_NAME
 from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.resources import RESOURCES, Environment

@@ -12,8 +12,8 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Facts, Report, UnitRunFacts
 from nyl.engine.prepare.states import state_of
 from nyl.engine.prepare.workspace import Workspace
+from nyl.git.commit_details import CommitSummary, authors_by_trailer, summarize_commits
 from nyl.git.graph import CommitGraph
-from nyl.git.history import CommitSummary, authors_by_trailer, summarize_commits
 from nyl.git.repository import Repository
 from nyl.state.model.commit_message import RUN_ID
 

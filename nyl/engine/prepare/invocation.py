@@ -38,7 +38,7 @@ from nyl.engine.prepare.states import States, selected_environments
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.config import Identity
 from nyl.git.history import is_ancestor
-from nyl.git.worktree.status import WorktreeSnapshot, capture
+from nyl.git.worktree.snapshots import WorktreeSnapshot, capture
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.units import RenderedUnit

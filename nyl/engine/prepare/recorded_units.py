@@ -30,7 +30,7 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.unit_versions import SEARCH_DEPTH, UnitVersions
 from nyl.engine.prepare.units import CheckedUnit, declared_inputs, is_terraform
 from nyl.engine.prepare.workspace import Workspace
-from nyl.git.history import recent_commits
+from nyl.git.deepening import recent_commits
 from nyl.git.objects import ObjectReader
 from nyl.git.partial_clones import hand_over
 from nyl.git.repository import Repository
@@ -38,7 +38,7 @@ from nyl.project.loading.discovery import Project
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import SCRIPT_KIND, UnitDocument
 from nyl.state.model.documents import DesiredUnit, InputRecord
-from nyl.state.model.snapshot import former_names
+from nyl.state.model.renaming import former_names
 from nyl.units.driver import Driver
 from nyl.units.inputs import Inputs, SourceField
 from nyl.units.source_tree import SourceTree

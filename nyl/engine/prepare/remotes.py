@@ -27,15 +27,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.content import Content
 from nyl.engine.prepare.workspace import Workspace
-from nyl.git.history import (
-    Reachability,
-    deepening,
-    fetch_commit,
-    fetch_nearby,
-    is_ancestor,
-    last_shared_commits,
-    search_history,
-)
+from nyl.git.deepening import deepening, fetch_commit
+from nyl.git.history import Reachability, fetch_nearby, is_ancestor, last_shared_commits, search_history
 from nyl.git.objects import ObjectReader
 from nyl.git.refs import check_ref_name
 from nyl.git.remote.local import EmbeddedRemote, Offline

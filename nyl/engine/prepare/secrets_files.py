@@ -28,7 +28,8 @@ from nyl.core.text import enumerated
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace, secrets_name
-from nyl.git.history import fetch_merge_base, is_ancestor
+from nyl.git.history import is_ancestor
+from nyl.git.merges import fetch_merge_base
 from nyl.git.worktree.status import worktree_changes
 from nyl.project.config import SecretsConfig
 from nyl.project.sops_files import SopsFile, missing_changes, parse_sops_file

@@ -47,10 +47,11 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.state_commits import reject_state_commit
 from nyl.engine.prepare.units import CheckedUnit, declared_inputs, inputs_of
 from nyl.engine.prepare.workspace import Workspace
-from nyl.git.history import fetch_nearby, is_ancestor, precedes, squash_commit
+from nyl.git.history import fetch_nearby, is_ancestor, precedes
+from nyl.git.merges import squash_commit
 from nyl.git.remote.local import Offline
 from nyl.git.trees import TreeListing
-from nyl.git.worktree.status import WorktreeSnapshot
+from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EnvironmentSource, GitRepository, named_repository
 from nyl.project.units import RenderedUnit

@@ -3,7 +3,7 @@
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Sentence, command
-from nyl.git.history import parse_commit
+from nyl.git.commit_details import parse_commit
 from nyl.git.objects import ObjectReader
 from nyl.state.model.commit_message import ENVIRONMENT, SOURCE_COMMIT, parse_transition
 

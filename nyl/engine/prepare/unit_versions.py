@@ -27,13 +27,13 @@ from nyl.engine.prepare.units import CheckedUnit, analyzes_sources, expand_units
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import UnitVersion
 from nyl.engine.rules.execution_key import keyed_spec
-from nyl.git.history import recent_commits
+from nyl.git.deepening import recent_commits
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
 from nyl.project.templating.units import Rendering
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit
-from nyl.state.model.snapshot import former_names
+from nyl.state.model.renaming import former_names
 
 SEARCH_DEPTH = 100
 """How many commits of one history are searched for a substitute for a lost commit."""

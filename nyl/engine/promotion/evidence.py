@@ -23,7 +23,7 @@ from nyl.state.model.attestations import ENVIRONMENT_SCOPE, Attestation, Attesta
 from nyl.state.model.commit_message import ENVIRONMENT, OPERATION, READ_DESIRED, SOURCE_COMMIT
 from nyl.state.model.lease import recorded_runs
 from nyl.state.model.promotions import FailureSummary, PromotionRecord, SummarizedAttestation
-from nyl.state.model.snapshot import environment_names
+from nyl.state.model.renaming import environment_names
 from nyl.state.storage import codec
 
 _CHECKPOINT_POSITION = -1

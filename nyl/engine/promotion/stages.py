@@ -44,7 +44,8 @@ from nyl.engine.rules.versions import (
     standing_failure,
     summarize_rollbacks,
 )
-from nyl.git.history import fetch_commit, precedes
+from nyl.git.deepening import fetch_commit
+from nyl.git.history import precedes
 from nyl.git.hunks import changed_lines
 from nyl.project.resources import Environment, PromotionPath
 from nyl.state.model.attestations import Attestation, AttestationResult

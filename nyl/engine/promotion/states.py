@@ -29,7 +29,7 @@ from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import document_reports, environment_names
 from nyl.engine.rules.drift import DRIFTED
-from nyl.state.model import snapshot as snapshots
+from nyl.state.model import renaming
 from nyl.state.model.attestations import (
     ENVIRONMENT_SCOPE,
     Attestation,
@@ -127,7 +127,7 @@ class SettledStates:
         summary = parse_transition(self.reader.access.message(revision.commit)).summary
         entry = summary.get("attestation", {})
         # Other environments, and other projects with the same environment name, may share the ref.
-        is_this_environment = revision.trailers.get(ENVIRONMENT) in snapshots.environment_names(self.snapshot.record)
+        is_this_environment = revision.trailers.get(ENVIRONMENT) in renaming.environment_names(self.snapshot.record)
         is_only_in_message = "at" in entry  # a result that is stored in a file has its time there
         if not (is_this_environment and is_only_in_message and entry.get("directory", "") == revision.paths.path):
             return None

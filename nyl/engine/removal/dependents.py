@@ -50,7 +50,8 @@ from nyl.project.units import (
     qualified_directory,
 )
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
-from nyl.state.model.snapshot import StateSnapshot, former_names
+from nyl.state.model.renaming import former_names
+from nyl.state.model.snapshot import StateSnapshot
 
 _SOURCE_POINTER = "/source"
 """The JSON pointer of `spec.source`, under which a Terraform unit records its directory."""

@@ -60,7 +60,7 @@ from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy
 from nyl.project.unreadable import Unreadable, UnreadableCause
 from nyl.state.model.documents import DesiredUnit, LifecycleState, UnitIdentity
-from nyl.state.model.snapshot import former_names
+from nyl.state.model.renaming import former_names
 
 _GROUP = "EnvironmentGroup"
 _DISABLE = "declare it in a plain file with `enabled: false` and no template tags"

@@ -38,14 +38,15 @@ from nyl.state.model.lease import (
     successor,
     unrecorded_breaks,
 )
-from nyl.state.model.snapshot import Batch, Renaming, RunRef, StateSnapshot, with_stored_names
+from nyl.state.model.renaming import Renaming, with_stored_names
+from nyl.state.model.snapshot import Batch, RunRef, StateSnapshot
 from nyl.state.storage.coordination import RunLayout
-from nyl.state.storage.errors import contended
+from nyl.state.storage.push_errors import contended
 from nyl.state.storage.writer import Committer
 from nyl.state.store import StateStore
 
 if TYPE_CHECKING:
-    from nyl.state.leasing.outage import SavedRun, SavedRuns
+    from nyl.state.leasing.saved_runs import SavedRun, SavedRuns
     from nyl.state.leasing.session import Session
 
 _TRIES = 5

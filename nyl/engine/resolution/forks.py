@@ -40,10 +40,12 @@ from nyl.engine.rules.ancestry import (
     removes_spared_unit,
 )
 from nyl.engine.rules.ledger import Ledger
-from nyl.git.history import combined_merge_bases, is_known_ancestor, precedes, search_history
+from nyl.git.history import is_known_ancestor, precedes, search_history
+from nyl.git.merges import combined_merge_bases
 from nyl.state.model.commit_message import has_source_override
 from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity
-from nyl.state.model.snapshot import StateSnapshot, environment_names, former_names
+from nyl.state.model.renaming import environment_names, former_names
+from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
 
 

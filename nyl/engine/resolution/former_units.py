@@ -32,7 +32,7 @@ from nyl.engine.rules.teardown import is_owned
 from nyl.project.units import is_forward_only
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import FormerUnit
-from nyl.state.model.snapshot import Renaming
+from nyl.state.model.renaming import Renaming
 from nyl.state.store import StateStore
 
 

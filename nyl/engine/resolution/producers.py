@@ -54,12 +54,13 @@ from nyl.engine.rules.attestations import (
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.former_units import former_units
 from nyl.engine.rules.lifecycle import abandon_command, is_in_progress, is_permitted, without_teardown_condition
-from nyl.git.history import fetch_merge_base, search_history
+from nyl.git.history import search_history
+from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.attestations import Attestations, declared_names, document_for, receipt_subject
 from nyl.state.model.documents import DesiredUnit, FormerUnit, LifecycleState, ObservedUnit, Provenance, Receipt
-from nyl.state.model.snapshot import former_names
+from nyl.state.model.renaming import former_names
 from nyl.units.images.artifacts import without_earlier_tags
 
 ArtifactReader = Callable[[str, str], Any]

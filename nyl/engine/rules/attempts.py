@@ -34,7 +34,7 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import Attempts, Claims, Data, DesiredUnit, ObservedUnit, Producer, Receipt, Work
-from nyl.state.model.snapshot import former_names
+from nyl.state.model.renaming import former_names
 from nyl.units.outcomes import FailureCategory
 
 TEARDOWN_INPUTS = ("teardown", "values", "env")

@@ -45,7 +45,8 @@ from nyl.state.model.documents import (
     Provenance,
     SourceOverride,
 )
-from nyl.state.model.snapshot import Consumption, Renaming, RunRef, StateSnapshot, Transition, former_names
+from nyl.state.model.renaming import Renaming, former_names
+from nyl.state.model.snapshot import Consumption, RunRef, StateSnapshot, Transition
 from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import InspectOutcome
 

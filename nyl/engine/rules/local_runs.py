@@ -15,7 +15,8 @@ from nyl.engine.rules.holds import lift_hold
 from nyl.engine.rules.takeover import DeadRunEntry, contradicts, has_later_receipt, inherited_entries, sort_runs
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Data, DesiredUnit, Hold, ObservedUnit, Work
-from nyl.state.model.snapshot import LocalRun, RunRef, StateSnapshot, with_stored_names
+from nyl.state.model.renaming import with_stored_names
+from nyl.state.model.snapshot import LocalRun, RunRef, StateSnapshot
 
 ReadArtifact = Callable[[StateSnapshot, str, str], Data]
 """Reads an artifact from a snapshot by unit and artifact name."""

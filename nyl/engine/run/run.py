@@ -34,8 +34,8 @@ from nyl.engine.rules.holds import DeclaredKinds, ensure_held
 from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.rules.teardown import TeardownStatus
 from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_write, headline, summary, trailers
-from nyl.state.leasing.outage import SavedCopy
 from nyl.state.leasing.release import Released
+from nyl.state.leasing.saved_runs import SavedCopy
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import Hold
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition

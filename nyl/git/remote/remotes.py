@@ -29,8 +29,6 @@ from contextlib import contextmanager, nullcontext
 from datetime import timedelta
 from pathlib import Path
 
-from msgspec import Struct
-
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
@@ -49,7 +47,8 @@ from nyl.git.remote.network import (
     succeeded,
     unavailable,
 )
-from nyl.git.repository import Repository, demands_signature
+from nyl.git.remote.push_output import _has_push_status, _parse_push_status
+from nyl.git.repository import Repository
 from nyl.git.shallow import boundary, is_boundary_locked, preserving_history, remove_from_boundary
 from nyl.git.updates import CommitFetch, PushResult, RefStatus, RefUpdate, always, matching
 from nyl.git.variables import DEFAULT_TIMEOUT
@@ -61,43 +60,14 @@ _MAX_COMMIT_REFS = 100
 """A fetch by ID creates a ref per commit. Above this number it creates none, because refs slow down Git commands."""
 
 FETCH_OPTIONS = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-submodules")
-_PORCELAIN_FLAGS = {
-    " ": RefStatus.MOVED,
-    "+": RefStatus.MOVED,
-    "-": RefStatus.MOVED,
-    "*": RefStatus.MOVED,
-    "=": RefStatus.UNCHANGED,
-    "!": RefStatus.REFUSED,
-}
-"""The meaning of the first character in a line of `git push --porcelain`."""
 _DEPTH_ERRORS = ("does not support shallow", "no matching remote head")
 """Git's errors after which a fetch is repeated without `--depth`."""
 _ALIAS = "nyl-remote"
 """The remote that nyl passes to Git in place of a configured one such as `origin`. See `_alias_settings`."""
 _CONNECTION_SETTINGS = frozenset({"url", "pushurl", "proxy", "proxyauthmethod", "receivepack", "uploadpack", "vcs"})
-
-_UNREPORTED = b"\t[remote failure]"
-"""A push's summary for a ref if the connection was lost before the remote reported the result."""
-_NOT_SENT = "[rejected]"
-"""A push's summary for a ref that Git did not send, because the remote advertised an unexpected value for it."""
 _DATE_HEADER = re.compile(r"<= Recv header: date: (.+)", re.IGNORECASE)
 _PEELED = "^{}"
 """The suffix of `ls-remote` entries for the targets of annotated tags."""
-
-_CONFLICT = re.compile(r"'(?P<ref>refs/[^']+)' exists; cannot create|directory file conflict")
-_FORBIDDEN = "The requested URL returned error: 403"
-_NO_ATOMIC = "does not support --atomic"
-
-
-class PushFailureCause(Struct, frozen=True):
-    """The cause of a permanent push failure, as a sentence, and its fix."""
-
-    why: str
-    fix: str
-    of_repository: bool = False
-    """Whether the failure affects every ref in the repository."""
-    is_local: bool = False
-    """Whether the cause is in the clone, so that another state location would not help."""
 
 
 class Remote:
@@ -393,43 +363,6 @@ def remove_dead_locks(repository: Repository, namespace: str) -> bool:
     return bool(dead)
 
 
-def explain_push_failure(result: PushResult) -> PushFailureCause | None:
-    """Return the cause of a rejected push, or None if it is not recognised."""
-    output = result.output
-    conflict = _CONFLICT.search(output)
-    if conflict:
-        other = conflict["ref"] or "the conflicting ref"
-        return PushFailureCause(
-            f"The push is blocked by {other}: Git does not allow one ref to be nested under another.",
-            f"rename {other} on the remote if it is unused",
-        )
-    if result.lacks_history:
-        return PushFailureCause(
-            "This shallow clone lacks the commit's history, and so does the remote, as after a force push.",
-            "check out the branch's current commit, or run the command in a clone with the full history",
-            is_local=True,
-        )
-    if _NO_ATOMIC in output:
-        return PushFailureCause(
-            "The repository does not support atomic pushes, which nyl requires to keep its refs consistent.",
-            "enable atomic pushes on the server with `git config receive.advertiseAtomic true`",
-            of_repository=True,
-        )
-    if _FORBIDDEN in output:
-        return PushFailureCause(
-            "The credentials have no permission to push (HTTP 403).",
-            "give the token write access (in GitHub Actions, `contents: write` for the workflow's repository, or "
-            "`Contents: Read and write` for the token in `github.git_token`)",
-            of_repository=True,
-        )
-    if result.answered and demands_signature(output):
-        return PushFailureCause(
-            "The remote requires signed commits.",
-            "set Git's `user.signingKey` to a key that the remote trusts, and `git.sign = true` in nyl.toml",
-        )
-    return None
-
-
 def _alias_settings(repository: Repository, name: str) -> tuple[tuple[str, str], ...]:
     """Return the settings that define `_ALIAS` with the URLs and other connection settings of the remote `name`.
 
@@ -446,30 +379,6 @@ def _alias_settings(repository: Repository, name: str) -> tuple[tuple[str, str],
         if variable not in settings or not variable.endswith("url"):
             settings[variable] = setting.value
     return tuple((f"remote.{_ALIAS}.{variable}", value) for variable, value in settings.items())
-
-
-def _has_push_status(result: GitResult) -> bool:
-    """Check whether every ref has a reported status. A rejection exits with code 1 and prints a line per ref."""
-    if result.code != 1:
-        return result.code == 0
-    lines = [line for line in result.stdout.splitlines() if line[1:2] == b"\t"]
-    return bool(lines) and not any(_UNREPORTED in line for line in lines)
-
-
-def _parse_push_status(updates: Sequence[RefUpdate], result: GitResult, tries: int) -> PushResult:
-    """Parse lines such as `! TAB <commit>:refs/heads/main TAB [remote rejected] (hook declined)`."""
-    status_if_unlisted = RefStatus.MOVED if result.code == 0 else RefStatus.UNKNOWN
-    statuses = {update.ref: status_if_unlisted for update in updates}
-    reasons = {}
-    for line in result.stdout.decode(errors="replace").splitlines():
-        flag, _, rest = line.partition("\t")
-        names, _, summary = rest.partition("\t")
-        ref = names.rpartition(":")[2]
-        if flag in _PORCELAIN_FLAGS and ref in statuses:
-            statuses[ref] = RefStatus.OUTPACED if summary.startswith(_NOT_SENT) else _PORCELAIN_FLAGS[flag]
-            if flag == "!":
-                reasons[ref] = without_credentials(summary.partition("] ")[2].strip("()") or summary)
-    return PushResult(statuses, reasons, result.stderr, answered=True, tries=tries)
 
 
 def _rejects_depth(result: GitResult) -> bool:

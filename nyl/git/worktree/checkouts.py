@@ -38,8 +38,9 @@ from nyl.git.bare import lay_bare
 from nyl.git.partial_clones import fetch_files
 from nyl.git.process import Gateway, GitResult, command_failed
 from nyl.git.repository import Repository
+from nyl.git.worktree.dot_git import Clone, GitDirectory
 from nyl.git.worktree.inotify import Watch, can_watch, spare_watches, start_watch, watch_reads
-from nyl.git.worktree.scans import Clone, GitDirectory, Stamp, index_stamps, next_file_time, remove, scan
+from nyl.git.worktree.scans import Stamp, index_stamps, next_file_time, remove, scan
 
 _SCANNING = threading.Lock()
 """Slots are reset concurrently. Serialising their scans limits peak memory."""

@@ -22,7 +22,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.attributes import FilteredFiles
 from nyl.git.config import parse_config
-from nyl.git.history import fetch_commit
+from nyl.git.deepening import fetch_commit
 from nyl.git.objects import ObjectReader
 from nyl.git.refs import is_local, without_credentials
 from nyl.git.repository import Repository, project_url
@@ -30,7 +30,7 @@ from nyl.git.shallow import FULL_DEPTH
 from nyl.git.trees import TreeListing
 
 if TYPE_CHECKING:
-    from nyl.git.worktree.scans import Clone
+    from nyl.git.worktree.dot_git import Clone
 
 
 class UnavailableSubmodule(Struct, frozen=True):
@@ -212,7 +212,7 @@ def _gitmodules_entry(parent: "Clone", path: str) -> tuple[str, dict[str, str]]:
 def _describe_clone(
     path: str, repository: Repository, commit: str, url: str | None, filtered: FilteredFiles | None = None
 ) -> "Clone":
-    from nyl.git.worktree.scans import Clone, ref_snapshot
+    from nyl.git.worktree.dot_git import Clone, ref_snapshot
 
     ref_files = ref_snapshot(repository, commit)  # `HEAD`, `packed-refs` and so on, for the checkout's `.git`
     return Clone(path, repository, commit, url, ref_files, filtered)

@@ -21,9 +21,11 @@ from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.git.commits import CommitSpec, CommitWriter
 from nyl.git.config import Identity
-from nyl.git.history import fetch_commit, is_ancestor, search_history
+from nyl.git.deepening import fetch_commit
+from nyl.git.history import is_ancestor, search_history
 from nyl.git.objects import ObjectReader
-from nyl.git.remote.remotes import Remote, explain_push_failure
+from nyl.git.remote.push_output import explain_push_failure
+from nyl.git.remote.remotes import Remote
 from nyl.git.trees import TreeEntry, TreeListing
 from nyl.git.updates import PushResult, RefStatus, RefStore, RefUpdate, always
 from nyl.kubernetes.model.index import Index, decode

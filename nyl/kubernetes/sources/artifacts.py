@@ -18,7 +18,7 @@ from typing import Protocol
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.history import fetch_commit
+from nyl.git.deepening import fetch_commit
 from nyl.git.objects import ObjectReader
 from nyl.git.refs import without_credentials
 from nyl.git.remote.mirrors import mirror, offline_mirror

@@ -24,7 +24,8 @@ from nyl.state.model.snapshot import StateSnapshot, Transition
 from nyl.state.storage import codec
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips
-from nyl.state.storage.errors import lease_lost, push_refused
+from nyl.state.storage.errors import lease_lost
+from nyl.state.storage.push_errors import push_refused
 from nyl.state.storage.writer import Committer, FileChanges, desired_files, observed_files, record_files
 
 

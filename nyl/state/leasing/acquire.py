@@ -38,7 +38,7 @@ from nyl.state.leasing.grants import (
     withdraw,
     withdraw_quietly,
 )
-from nyl.state.leasing.outage import SavedRuns
+from nyl.state.leasing.saved_runs import SavedRuns
 from nyl.state.model.coordination import Break, Lease, LeaseState, RunRecord, RunState
 from nyl.state.model.documents import Hold
 from nyl.state.model.lease import LeaseAssessment, LeaseAvailability, assess_lease, breaks_of, dead_runs
@@ -46,13 +46,8 @@ from nyl.state.model.paths import RunRefKind
 from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips
-from nyl.state.storage.errors import (
-    coordination_hidden,
-    lease_unavailable,
-    lease_wait_cancelled,
-    operation_cancelled,
-    push_refused,
-)
+from nyl.state.storage.errors import lease_unavailable, lease_wait_cancelled, operation_cancelled
+from nyl.state.storage.push_errors import coordination_hidden, push_refused
 from nyl.state.storage.writer import Committer
 
 _POLLING = Backoff(first=1.0, longest=10.0, jitter=(0.75, 1.25))

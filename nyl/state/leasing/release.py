@@ -24,7 +24,7 @@ from nyl.state.leasing.run_refs import OwnRefs
 from nyl.state.model.documents import Hold
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips
-from nyl.state.storage.errors import contended
+from nyl.state.storage.push_errors import contended
 
 _RELEASE_ATTEMPTS = 5
 """Push attempts while this run's refs keep moving."""

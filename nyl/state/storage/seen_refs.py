@@ -33,7 +33,7 @@ from nyl.git.shallow import FULL_DEPTH
 from nyl.git.updates import RefStore
 from nyl.state.model.commit_message import OPERATION, RUN_ID, parse_transition
 from nyl.state.model.paths import StateRefs
-from nyl.state.storage.errors import (
+from nyl.state.storage.history_errors import (
     branches_deleted,
     diverged,
     history_forked,

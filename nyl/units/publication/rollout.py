@@ -30,7 +30,7 @@ from nyl.core.clock import format_duration
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.text import counted
-from nyl.git.history import fetch_commit
+from nyl.git.deepening import fetch_commit
 from nyl.git.objects import ObjectReader
 from nyl.kubernetes.declared.declarations import declared_target
 from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target

@@ -8,7 +8,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.sources import Source, check_allowed_source, check_snapshot_source, decide_source
-from nyl.git.worktree.status import WorktreeSnapshot
+from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.resources import EnvironmentSource
 from tests.engine.builders import environment
 from tests.engine.projects import refusal, workspace

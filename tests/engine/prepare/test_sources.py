@@ -12,7 +12,7 @@ from nyl.engine.prepare.inputs import submodule_warnings
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
-from nyl.git.worktree.status import WorktreeSnapshot
+from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.state.model.documents import InputFile, SourceRecord
 from nyl.units.inputs import InputFiles, SourceField
 from tests.engine.builders import environment

@@ -14,7 +14,7 @@ from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.source_checks import check_source, newer_tip
 from nyl.git.commits import CommitSpec, CommitWriter
-from nyl.git.worktree.status import WorktreeSnapshot
+from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.templating.units import Rendering
 from nyl.project.units import RenderedUnit

@@ -8,7 +8,8 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.remote.remotes import Remote, explain_push_failure
+from nyl.git.remote.push_output import explain_push_failure
+from nyl.git.remote.remotes import Remote
 from nyl.git.updates import PushResult, RefStatus, RefUpdate
 from tests.git.building import LEASE, STATE, Scene, push_lease, write_commit
 from tests.support.faults.hostile import HostileGit

@@ -8,7 +8,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.history import fetch_commit
+from nyl.git.deepening import fetch_commit
 from nyl.git.remote import network
 from nyl.git.remote.mirrors import mirror
 from nyl.git.remote.remotes import Remote

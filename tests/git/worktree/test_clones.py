@@ -2,7 +2,7 @@ import pytest
 
 from nyl.git.worktree.checkouts import CheckoutSlot
 from nyl.git.worktree.clones import submodule_url
-from nyl.git.worktree.scans import Clone, ref_snapshot
+from nyl.git.worktree.dot_git import Clone, ref_snapshot
 from tests.git.building import Scene
 
 

@@ -5,7 +5,8 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.objects import ObjectReader
-from nyl.git.worktree.status import Changed, ChangeKind, capture, worktree_changes
+from nyl.git.worktree.snapshots import capture
+from nyl.git.worktree.status import Changed, ChangeKind, worktree_changes
 from tests.git.building import Scene
 
 _DELETED = Changed(ChangeKind.DELETED)

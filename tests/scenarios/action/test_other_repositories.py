@@ -13,7 +13,7 @@ import pytest
 from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
 from nyl.git.remote.mirrors import mirror
-from nyl.git.remote.remotes import explain_push_failure
+from nyl.git.remote.push_output import explain_push_failure
 from nyl.git.repository import Repository
 from nyl.git.updates import RefUpdate
 from nyl.project.config import load_config

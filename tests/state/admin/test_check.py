@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.structs import replace
-from nyl.state.admin.check import LocatedDocument, relation_problems
+from nyl.state.admin.relations import LocatedDocument, relation_problems
 from nyl.state.model.documents import (
     Condition,
     ConditionState,

@@ -11,7 +11,7 @@ from nyl.git.repository import Repository
 from nyl.git.updates import PushResult, RefStatus
 from nyl.state.model.paths import StateRefs
 from nyl.state.storage.coordination import move_command
-from nyl.state.storage.errors import push_refused
+from nyl.state.storage.push_errors import push_refused
 from tests.state.worlds import LOCATION
 from tests.support.environment import clean_environment
 from tests.support.worlds.repositories import run_git

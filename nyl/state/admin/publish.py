@@ -1,0 +1,152 @@
+"""Publish local work."""
+
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.git.history import is_ancestor
+from nyl.git.remote.local import EmbeddedRemote
+from nyl.git.updates import RefUpdate
+from nyl.state.admin.local import LocalWork, check_no_local_run, commits_beyond, local_work
+from nyl.state.model.coordination import LeaseState
+from nyl.state.model.lease import breaks_of
+from nyl.state.model.paths import RunRefKind
+from nyl.state.storage.access import StateAccess
+from nyl.state.storage.coordination import RefTips
+from nyl.state.storage.errors import operation_cancelled
+from nyl.state.storage.push_errors import push_refused
+from nyl.state.store import StateStore
+
+if TYPE_CHECKING:
+    from nyl.state.leasing.acquire import RunRequest
+    from nyl.state.leasing.session import Session
+
+
+class Published(Struct, frozen=True):
+    """The remote's new state tips, the commits it received, and the runs that remain to be imported."""
+
+    tips: Mapping[str, str]
+    commits: tuple[str, ...] = ()
+    runs: tuple[str, ...] = ()
+    has_diverged: bool = False
+    """Whether nothing was pushed, because the remote has commits that the local copy lacks."""
+
+
+def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -> Published:
+    """Push local work to the remote atomically, then remove it from the local copy.
+
+    `online` is the remote's store. If it has the state, the push happens under its lease, so that no run starts from
+    outdated state. The remote's dead runs are not imported. If the remote has gained commits that the local copy lacks,
+    the result `has_diverged`: the work stays in the local copy, and `admin.diverged` publishes it as runs to import.
+
+    Nothing is written after a push error, or after one of these:
+
+    * NYL-LEASE-HELD: a local or remote run is in progress.
+    * NYL-LEASE-BROKEN: the local lease is broken. If there is nothing to publish, the remote's lease counts too.
+    * NYL-STATE-DIVERGED: the remote has lost commits.
+    """
+    access = online.access
+    work = local_work(access, access.seen.remembered_tips())
+    check_no_local_run(access.refs, work)
+    if work.is_nothing:
+        await_import(online, request, wait)
+        return Published({})
+    fetched = access.fetch_tips()
+    access.seen.check(fetched.commits)
+    remote_has_no_state = all(fetched.at(ref) is None for ref in access.refs.state)
+    if remote_has_no_state:
+        # For example, the state was created with --local. Taking the lease would fail, because it also reads the state.
+        published = _push_work(access, work, fetched)
+    else:
+        session = online.take(request, wait)
+        try:
+            if request.given_up():
+                raise operation_cancelled(access.refs.environment, request.operation)
+            published = _push_under_lease(access, session)
+        finally:
+            # Unlike `release`, this ignores its own failure, which would hide the result of the push.
+            session.abandon()
+    if not published.has_diverged:
+        _delete_local_refs(access, work.tips)
+    return published
+
+
+def await_import(online: StateStore, request: "RunRequest", wait: timedelta | None) -> None:
+    """If the remote's lease is broken, wait up to `wait` for its dead run to be imported. Raises NYL-LEASE-BROKEN.
+
+    Do not call this while there is unpublished work, because this clone cannot import the dead run until that work is
+    published.
+    """
+    access = online.access
+    if breaks_of(access.lease(access.fetch_tips())):
+        # With `imports=False`, `take` cannot get a broken lease. It waits until another run has imported the dead run.
+        online.take(replace(request, imports=False), wait).release()
+
+
+def _push_under_lease(access: StateAccess, session: "Session") -> Published:
+    snapshot = session.snapshot
+    refs = access.refs
+    remote_tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
+    work = local_work(access, remote_tips)
+    is_fast_forward = all(is_ancestor(access.repository, remote_tips[ref], [tip]) for ref, tip in work.ahead.items())
+    if not is_fast_forward:
+        return Published(remote_tips, has_diverged=True)
+    if work.is_nothing:
+        return Published(remote_tips)
+    return _push_work(access, work, RefTips(refs, remote_tips))
+
+
+def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Published:
+    """Push the local commits and runs. `before` has the remote's expected tips. Raises NYL-PUSH-REFUSED."""
+    refs = access.refs
+    check_no_local_run(refs, work)
+    runs = tuple(sorted(work.runs))
+    updates = [RefUpdate(ref, new=commit, expected=before.at(ref)) for ref, commit in work.ahead.items()]
+    updates += run_updates(work)
+    commits = tuple(commits_beyond(access.repository, work.ahead, before.commits))
+    result = access.push(updates, "local work")
+    new_tips = {**before.commits, **work.ahead}
+    if not result.accepted:
+        # The push may have succeeded although its response was lost.
+        after = access.fetch_tips()
+        if any(after.at(update.ref) != update.new for update in updates):
+            raise push_refused(refs, result, access.remote.description)
+    access.seen.remember(work.ahead)
+    return Published({ref: new_tips[ref] for ref in refs.state if ref in new_tips}, commits, runs)
+
+
+def run_updates(work: LocalWork) -> list[RefUpdate]:
+    """Return the updates that publish the local copy's per-run refs.
+
+    Those are each unimported run's run ref and its signals ref, which has the holds that were sent to it. They also
+    include all evidence refs, which keep an imported run's checkpoints while an uncertain unit may need them.
+    """
+    tips = work.tips
+    refs = tips.refs
+    wanted = {
+        *map(refs.run, work.runs),
+        *map(refs.signals, work.runs),
+        *map(refs.evidence, tips.of_runs(RunRefKind.EVIDENCE)),
+    }
+    updates = [RefUpdate(ref, commit, None) for ref, commit in tips.commits.items() if ref in wanted]
+    # A LANDED lease means that its run wrote the transition commit, but died before it cleaned up. `retired` lists the
+    # imported runs whose run refs it would have turned into evidence refs, so publish those refs as evidence.
+    if work.lease and work.lease.state is LeaseState.LANDED:
+        run_tips = tips.of_runs(RunRefKind.RUNS)
+        updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in work.lease.retired if run in run_tips]
+    return updates
+
+
+def _delete_local_refs(access: StateAccess, published: RefTips) -> None:
+    """Delete published local refs unless they moved or are checked out. Remaining copies are harmless."""
+    clone_refs = EmbeddedRemote(access.repository)
+    checked_out = clone_refs.checked_out(access.refs.state)
+    updates = [RefUpdate(ref, None, commit) for ref, commit in published.commits.items() if ref not in checked_out]
+    try:
+        clone_refs.push(updates)
+    except NylError:
+        return

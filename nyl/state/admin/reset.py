@@ -1,0 +1,134 @@
+"""Drop unpublished work."""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from nyl.core import faults
+from nyl.core.ids import new_id
+from nyl.git.config import Identity
+from nyl.git.remote.local import EmbeddedRemote
+from nyl.git.updates import RefUpdate
+from nyl.state.admin.local import LocalWork, check_no_local_run, commits_beyond, local_work
+from nyl.state.model.commit_message import (
+    ENVIRONMENT,
+    EVALUATED_AT,
+    LOCAL,
+    OPERATION,
+    RUNNER,
+    VERSION,
+    TransitionRecord,
+    format_transition,
+    parse_transition,
+)
+from nyl.state.storage.access import StateAccess
+from nyl.state.storage.errors import drops_other_work
+from nyl.state.storage.push_errors import push_refused
+from nyl.state.storage.writer import Committer
+
+_DROPPED = "refs/nyl-dropped"
+"""Dropped work is kept under this prefix for inspection."""
+_UNCHANGED_RESULTS = frozenset(
+    {"current", "blocked", "held", "pending-teardown", "retained", "drifted", "awaiting-approval"}
+)
+"""The results in a transition commit's summary that mean that the run did not change the unit."""
+
+
+class ResetRequest(Struct, frozen=True):
+    """The author and reason of a reset. `others` are the environments reset by the same command."""
+
+    identity: Identity
+    runner: str
+    reason: str
+    version: str
+    others: frozenset[str] = frozenset()
+
+
+class Dropped(Struct, frozen=True):
+    """The dropped commits and runs, and the units they changed. The ref `kept` preserves them."""
+
+    kept: str | None = None
+    commits: tuple[str, ...] = ()
+    runs: tuple[str, ...] = ()
+    units: tuple[str, ...] = ()
+
+
+def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Dropped:
+    """Move local work to a backup ref in one transaction, without contacting the remote.
+
+    `access` reads the remote's state, and `local` reads the local copy as a --local command does. Each remembers the
+    tips that it has seen in marker refs of its own.
+
+    Raises the errors of `check_no_local_run`, NYL-PUSH-REFUSED if a state ref is checked out, and NYL-STATE-IN-USE if
+    another environment's work would be dropped too.
+    """
+    # `git fetch` or another environment's command may have fetched newer tips. Their commits are not local work.
+    remote_tips = access.seen.newest_known_tips()
+    clone_refs = EmbeddedRemote(access.repository)  # Its `push` updates this clone's refs.
+    work = local_work(access, remote_tips)
+    # If the markers of `local` remained, the next --local run would report the reset as a rewritten history. They are
+    # deleted even without work, because the user may have deleted the local refs with Git.
+    marker_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
+    check_no_local_run(access.refs, work)
+    if work.is_nothing:
+        clone_refs.push(marker_deletions)
+        return Dropped()
+
+    local.check_movable()  # Raises if a state ref is checked out.
+    commits = commits_beyond(access.repository, work.ahead, remote_tips)
+    transitions = [parse_transition(access.message(commit)) for commit in commits]
+    _check_other_environments(access, work, transitions, request)
+
+    # Back up and delete the environment's local refs, except for the state refs without unpublished commits.
+    published_refs = set(access.refs.state) - work.ahead.keys()
+    dropped_tips = {ref: commit for ref, commit in work.tips.commits.items() if ref not in published_refs}
+    backup_ref = f"{_DROPPED}/{access.refs.environment}/{new_id()}"
+    backup = RefUpdate(backup_ref, new=_write_backup(access, request, dropped_tips), expected=None)
+    work_deletions = [RefUpdate(ref, new=None, expected=commit) for ref, commit in dropped_tips.items()]
+    faults.point("before push of reset")
+    result = clone_refs.push([backup, *work_deletions, *marker_deletions])
+    faults.point("after push of reset")
+    if not result.accepted:
+        raise push_refused(access.refs, result, local.remote.description)
+    units = {*_changed_units(transitions), *_started_units(work)}
+    return Dropped(backup_ref, tuple(commits), tuple(sorted(work.runs)), tuple(sorted(units)))
+
+
+def _check_other_environments(
+    access: StateAccess, work: LocalWork, records: Sequence[TransitionRecord], request: ResetRequest
+) -> None:
+    named = {record.trailers[ENVIRONMENT] for record in records if ENVIRONMENT in record.trailers}
+    others = named - {access.refs.environment} - request.others
+    if others:
+        raise drops_other_work(access.refs, tuple(work.ahead), tuple(sorted(others)))
+
+
+def _write_backup(access: StateAccess, request: ResetRequest, dropped: Mapping[str, str]) -> str:
+    """Write a commit that keeps the dropped refs reachable and records the author and reason."""
+    now = access.clock.now()
+    trailers = {
+        OPERATION: "state-reset",
+        ENVIRONMENT: access.refs.environment,
+        RUNNER: request.runner,
+        EVALUATED_AT: now.iso_seconds(),
+        VERSION: request.version,
+        LOCAL: "true",
+    }
+    message = format_transition(f"nyl: state reset {access.refs.environment}", {"reason": request.reason}, trailers)
+    files = {"refs.json": (json.dumps(dict(sorted(dropped.items())), indent=2) + "\n").encode()}
+    parents = tuple(dict.fromkeys(dropped.values()))
+    (commit,) = access.writer.write([Committer(request.identity, now).spec(message, files, parents, from_nothing=True)])
+    return commit
+
+
+def _changed_units(records: Sequence[TransitionRecord]) -> Iterator[str]:
+    for record in records:
+        for unit, summary in record.units.items():
+            if isinstance(summary, Mapping) and summary.get("result") not in _UNCHANGED_RESULTS:
+                yield unit
+
+
+def _started_units(work: LocalWork) -> Iterator[str]:
+    for ref in work.runs.values():
+        yield from (*ref.record.executing, *ref.checkpoints)

@@ -1,0 +1,158 @@
+"""The errors for lost state history."""
+
+import shlex
+from collections.abc import Mapping
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.manual import MOVE_OR_REWRITE
+from nyl.core.sentences import Sentence, command
+from nyl.git.updates import RefStore
+from nyl.state.model.paths import StateRefs
+from nyl.state.storage.agreement import Disagreement
+from nyl.state.storage.coordination import move_command
+
+
+def diverged(
+    refs: StateRefs, remote: RefStore, ref: str, seen: str, now: str | None, restore: str | None = None
+) -> NylError:
+    """Return the error for a state ref that lost commits, or that was deleted if `now` is None.
+
+    The fix restores only `ref`. To restore several refs instead, pass the result of `restore_commands` as `restore`.
+    """
+    fate = f"is now at {now}, which does not contain that commit" if now else "has been deleted"
+    restore = restore or restore_commands(remote, {ref: seen}, {ref: now} if now else {})
+    return NylError(
+        Code.STATE_DIVERGED,
+        f"The state history of {refs.environment} was rewritten. This clone last saw {ref} at {seen}, but it {fate}.",
+        f"restore the lost commits with {restore}; if the rewrite was intentional, accept it with "
+        f"`{_accept_command(refs, remote)}`",
+        environment=refs.environment,
+    )
+
+
+def history_replaced(refs: StateRefs, remote: RefStore, seen: Mapping[str, str]) -> NylError:
+    """Return the error for a rewrite that lost no run. The old history may contain a secret, so it is not offered."""
+    last_seen = " and ".join(f"{ref} at {commit}" for ref, commit in seen.items())
+    return NylError(
+        Code.STATE_DIVERGED,
+        f"The state history of {refs.environment} was replaced with a squashed or rewritten copy, for example to "
+        f"remove a secret. This clone last saw {last_seen}.",
+        f"confirm that this was intentional, then use a new clone or accept it with `{_accept_command(refs, remote)}`; "
+        f"see {MOVE_OR_REWRITE}",
+        environment=refs.environment,
+    )
+
+
+def history_forked(refs: StateRefs, remote: RefStore, seen: Mapping[str, str], now: Mapping[str, str]) -> NylError:
+    """Return the error for state refs that lost runs, and have recorded new runs since.
+
+    The fix offers no force push, because restoring the old commits would erase the new runs.
+    """
+    current_tips = [now[ref] for ref in refs.state if ref in now]
+    lost_range = " ".join([*seen.values(), "--not", *current_tips])
+    return NylError(
+        Code.STATE_DIVERGED,
+        f"The state history of {refs.environment} was rewritten. It lacks runs that this clone has seen, but restoring "
+        "them would erase runs that it has recorded since.",
+        f"list the lost runs with `{_git(remote)} log {lost_range}`, accept the new history with "
+        f"`{_accept_command(refs, remote)}`, and hold any unit of those runs that must not run again",
+        environment=refs.environment,
+    )
+
+
+def branches_deleted(refs: StateRefs, remote: RefStore, now: Mapping[str, str], known: Mapping[str, str]) -> NylError:
+    """Return the error for a state whose refs were deleted. `known` has any commits that can restore them, by ref."""
+    environment = refs.environment
+    absent = [ref for ref in refs.state if ref not in now]
+    last_seen = " and ".join(f"{ref} at {commit}" for ref, commit in known.items())
+    present = [ref for ref in refs.state if ref in now]
+    evidence = f"this clone last saw {last_seen}" if known else f"{present[0]} still exists"
+    restore = f"restore it with {restore_commands(remote, known, now)}" if known else _restore_elsewhere(refs)
+    remove = "".join(f"delete {ref} and " for ref in present)
+    return NylError(
+        Code.STATE_DIVERGED,
+        f"The state of {environment} was deleted from {remote.description}: it has no {' and no '.join(absent)}, but "
+        f"{evidence}.",
+        Sentence(
+            restore,
+            f"; to start over and run every unit again, {remove}run ",
+            command("state init", environment, fresh=True),
+        ),
+        environment=environment,
+    )
+
+
+def started_over(refs: StateRefs, run: str) -> Diagnostic:
+    """Return the warning for a new state whose predecessor left only the refs of an interrupted run."""
+    return Diagnostic(
+        Code.STATE_DIVERGED,
+        f"{refs.environment} had an earlier state: its run {run} left results, but its branches no longer exist. Units "
+        "without a result in that run will run again.",
+        Sentence(
+            "before you reconcile, ",
+            _restore_elsewhere(refs),
+            "; to continue with the new state, hold any unit that must not run again",
+        ),
+        Severity.WARNING,
+        refs.environment,
+    )
+
+
+def branches_disagree(
+    refs: StateRefs, remote: RefStore, found: Disagreement, now: Mapping[str, str], known: str | None
+) -> NylError:
+    """Return the error for a state ref that is behind the other. `known` is a local commit that restores it."""
+    if known:
+        fix = f"restore it with {restore_commands(remote, {found.behind: known}, now)}"
+    else:
+        fix = _restore_elsewhere(refs)
+    # Without the lost commits, the branches agree again if the other one is reset too, to `found.matching`.
+    if found.matching and not known:
+        fix = Sentence(
+            fix,
+            "; if no copy exists, discard the later commits on the other branch too with ",
+            restore_commands(remote, {found.ahead: found.matching}, now),
+            ", and hold any unit that must not run again",
+        )
+    return NylError(
+        Code.STATE_DIVERGED,
+        f"The state branches of {refs.environment} disagree: {found.behind} has lost commits that {found.ahead} "
+        f"refers to in run {found.run}.",
+        fix,
+        environment=refs.environment,
+    )
+
+
+def restore_commands(remote: RefStore, commits: Mapping[str, str], now: Mapping[str, str]) -> str:
+    """Return the quoted commands that move refs from their positions in `now` to `commits`."""
+    quoted = []
+    for ref, commit in commits.items():
+        line = move_command(remote, ref, new=commit, old=now.get(ref))
+        # The push must run in the repository that has the commits.
+        line = line.replace("git push", f"{_git(remote)} push", 1)
+        quoted.append(f"`{line}`")
+    return " and ".join(quoted)
+
+
+def _restore_elsewhere(refs: StateRefs) -> str:
+    return Sentence(
+        "restore it from a backup, or run ",
+        command("state check", refs.environment),
+        " in a full clone that has the lost commits, and then the push that it prints",
+    )
+
+
+def _accept_command(refs: StateRefs, remote: RefStore) -> str:
+    """Return the command that makes this clone forget the tips that it has seen, so that it trusts the next fetch."""
+    git = _git(remote)
+    return (
+        f"{git} for-each-ref --format='delete %(refname)' refs/nyl-seen/{refs.environment}/ | {git} update-ref --stdin"
+    )
+
+
+def _git(remote: RefStore) -> str:
+    """Return `git`, with `--git-dir` if the state's commits are in a bare repository, such as nyl's mirror."""
+    repository = remote.repository
+    has_working_tree = bool(repository.root)
+    return "git" if has_working_tree else shlex.join(["git", f"--git-dir={repository.git_dir}"])
