@@ -11,9 +11,9 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.previews import sample_names, sample_preview
 from nyl.engine.prepare.publications import commit_session, open_carry_files, open_publication, worktree_session
 from nyl.engine.prepare.workspace import Workspace
+from nyl.kubernetes.declared.cluster_routes import routed_targets
 from nyl.kubernetes.declared.declarations import collect_declarations
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession
-from nyl.kubernetes.declared.targets import routed_targets
 from nyl.kubernetes.publication.neighbours import DeclaredTarget
 from nyl.kubernetes.publication.ownership import declared_conflicts
 from nyl.project.loading.discovery import Project

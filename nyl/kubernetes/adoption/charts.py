@@ -25,7 +25,7 @@ from msgspec import Struct
 from nyl.core.yaml.writer import write
 from nyl.kubernetes.adoption.applications import DeclaredApplicationSource, HelmOptions, NotConvertible, read_mapping
 from nyl.kubernetes.adoption.drafts import Checkout, Draft, ReviewNote, SourceAccess, repository_path
-from nyl.kubernetes.expansion.references import is_exact_version
+from nyl.kubernetes.expansion.chart_references import is_exact_version
 from nyl.project.loading.environments import deep_merge
 from nyl.project.parsing.envelopes import has_template_tags
 

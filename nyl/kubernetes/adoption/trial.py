@@ -24,8 +24,8 @@ from nyl.kubernetes.adoption.documents import documents_text
 from nyl.kubernetes.adoption.drafts import Checkout, SourceAccess
 from nyl.kubernetes.adoption.kustomizations import plugin_command
 from nyl.kubernetes.declared.session import RenderSession
+from nyl.kubernetes.expansion.chart_references import chart_reference
 from nyl.kubernetes.expansion.local_charts import pinned_commit
-from nyl.kubernetes.expansion.references import chart_reference
 from nyl.kubernetes.model.resources import Cluster, ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.model.yaml_reading import read_manifests
 from nyl.kubernetes.rendering.jobs import BundleSource, BundleTemplates, FreshRelease, ReleaseJob

@@ -5,7 +5,8 @@ from collections.abc import Iterator, Mapping
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.pointers import join
 from nyl.kubernetes.declared.declarations import Declarations, collect_declarations
-from nyl.kubernetes.declared.groups import render_group, spec_line
+from nyl.kubernetes.declared.groups import render_group
+from nyl.kubernetes.declared.spec_rendering import spec_line
 from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target, select_target, selected_groups
 from nyl.kubernetes.inputs.bindings import ROOT
 from nyl.kubernetes.model.resources import DeploymentTarget, GroupDocument

@@ -12,19 +12,16 @@ original.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from functools import cached_property
 from typing import Any
-from urllib.parse import urlsplit
 
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError
-from nyl.core.structs import replace
+from nyl.core.diagnostics import NylError
 from nyl.core.text import suggest
 from nyl.kubernetes.declared.declarations import Declarations
-from nyl.kubernetes.model.resources import ArgoCDInstance, Cluster, DeploymentTarget, Destination, GroupDocument
+from nyl.kubernetes.model.resources import ArgoCDInstance, Cluster, DeploymentTarget, GroupDocument
 from nyl.kubernetes.model.tree import fold_path
 from nyl.project.loading.environments import deep_merge
 from nyl.project.resources import spellings
@@ -36,13 +33,6 @@ NAMES = "`values`, `cluster` and `target`"
 """The template variables, as error messages list them."""
 
 _IMPLICIT_NAMESPACE = "argocd"
-_IN_CLUSTER = "in-cluster"
-"""Argo CD's name for the cluster in which it runs."""
-_LOCAL_HOSTS = frozenset(
-    {"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}
-    | {"localhost", "127.0.0.1", "::1"}
-)
-"""Host names that refer to whichever cluster Argo CD runs in, and therefore do not identify a cluster."""
 
 
 class EffectiveTarget(Struct, frozen=True, dict=True):
@@ -70,136 +60,6 @@ class EffectiveTarget(Struct, frozen=True, dict=True):
     def templates(self) -> Templates:
         """The spec renderer for this target."""
         return Templates(self.context, values=VALUES_PLACE, names=NAMES)
-
-
-class SharedContext(Struct, frozen=True):
-    """Two Clusters that nyl assumes to be the same, only because they have the same kubeconfig context name.
-
-    The assumption can be wrong. For example, all k3s clusters have the same context name.
-    """
-
-    one: Cluster
-    other: Cluster
-
-    @classmethod
-    def of(cls, one: Cluster, other: Cluster) -> "SharedContext | None":
-        """Return the pair if the context name is the only sign that they are the same cluster, and otherwise None."""
-        return cls(one, other) if is_same_cluster(one, other) and not is_same_server(one, other) else None
-
-    def explain(self, found: Diagnostic) -> Diagnostic:
-        """Add the assumption to a diagnostic's message, and suggest renaming the context as the first fix."""
-        message = (
-            f"{found.message} nyl assumes that Clusters {self.one.name} and {self.other.name} are the same cluster, "
-            f"because both have `live.context: {self.one.context}`."
-        )
-        fix = (
-            f"if they are different clusters, rename the context in Cluster {self.one.name} ({self.one.location}) and "
-            f"in your kubeconfig; otherwise {found.fix}"
-        )
-        return replace(found, message=message, fix=fix)
-
-
-class ClusterRoute(Struct, frozen=True):
-    """The Cluster that a target deploys to, and the Cluster that runs its Argo CD.
-
-    Both are needed to identify the real cluster, because a destination such as `{name: eu}` is only a name that is
-    registered in one Argo CD.
-    """
-
-    cluster: Cluster
-    argocd_cluster: Cluster
-
-    @classmethod
-    def of(cls, declarations: Declarations, target: EffectiveTarget) -> "ClusterRoute":
-        """Return a target's route."""
-        return cls(target.cluster, declarations.clusters[target.argocd_cluster])
-
-    def shares_argocd(self, other: "ClusterRoute") -> bool:
-        """Check whether both targets' Applications are in one cluster."""
-        return is_same_cluster(self.argocd_cluster, other.argocd_cluster)
-
-    def shares_cluster(self, other: "ClusterRoute") -> bool:
-        """Check whether both targets' objects are in one cluster."""
-        if self.shares_argocd(other) and self._names_decide(other):
-            return _registered_name(self.cluster.destination) == _registered_name(other.cluster.destination)
-        return is_same_cluster(self._actual_cluster, other._actual_cluster)
-
-    def _names_decide(self, other: "ClusterRoute") -> bool:
-        """Check whether the destinations' names in one Argo CD are enough to tell if they are the same cluster."""
-        name = _registered_name(self.cluster.destination)
-        other_name = _registered_name(other.cluster.destination)
-        if name is None or other_name is None:
-            return False
-        # If Argo CD deploys to other Clusters than its own, `eu` and `us` are different, even if they share a context.
-        manages_other_clusters = self.cluster != self.argocd_cluster or other.cluster != other.argocd_cluster
-        return name == other_name or manages_other_clusters
-
-    def argocd_assumption(self, other: "ClusterRoute") -> SharedContext | None:
-        """If `shares_argocd` is true only because two Clusters have the same context name, return those Clusters."""
-        return SharedContext.of(self.argocd_cluster, other.argocd_cluster)
-
-    def cluster_assumption(self, other: "ClusterRoute") -> SharedContext | None:
-        """If `shares_cluster` is true only because two Clusters have the same context name, return those Clusters."""
-        if not self.shares_cluster(other) or self._without_contexts.shares_cluster(other):
-            return None
-        return SharedContext.of(self._actual_cluster, other._actual_cluster) or self.argocd_assumption(other)
-
-    @property
-    def _without_contexts(self) -> "ClusterRoute":
-        return ClusterRoute(replace(self.cluster, context=None), replace(self.argocd_cluster, context=None))
-
-    @property
-    def _actual_cluster(self) -> Cluster:
-        """The Cluster that receives the objects. For the destination `in-cluster`, it is the one that runs Argo CD."""
-        is_in_cluster = _registered_name(self.cluster.destination) == _IN_CLUSTER
-        return self.argocd_cluster if is_in_cluster else self.cluster
-
-
-def is_same_cluster(one: Cluster, other: Cluster) -> bool:
-    """Check whether two Clusters have the same name, API server or, if a server is unknown, kubeconfig context."""
-    if one.name == other.name:
-        return True
-    first = _comparable_server(one.destination)
-    second = _comparable_server(other.destination)
-    if first is not None and second is not None:
-        return first == second
-    return one.context is not None and one.context == other.context
-
-
-def is_same_server(one: Cluster, other: Cluster) -> bool:
-    """Check whether two Clusters have the same name or API server. Their contexts are ignored."""
-    return is_same_cluster(replace(one, context=None), other)
-
-
-def routed_targets(declarations: Declarations) -> Iterator[tuple[EffectiveTarget, ClusterRoute]]:
-    """Yield each target that can be published and whose references resolve, in the order of their declarations."""
-    for target in declarations.targets.values():
-        if target.is_template:
-            continue
-        try:
-            effective = effective_target(declarations, target)
-        except NylError:  # Validation reports it.
-            continue
-        yield effective, ClusterRoute.of(declarations, effective)
-
-
-def _comparable_server(destination: Destination) -> str | None:
-    """Return the API server as `host:port/path`, or None if it is not set or is one of `_LOCAL_HOSTS`."""
-    if destination.server is None:
-        return None
-    with suppress(ValueError):  # An invalid URL is compared as written.
-        url = urlsplit(destination.server)
-        if url.hostname in _LOCAL_HOSTS:
-            return None
-        if url.hostname:
-            return f"{url.hostname}:{url.port or 443}{url.path.rstrip('/')}"
-    return destination.server
-
-
-def _registered_name(destination: Destination) -> str | None:
-    """Return the cluster's name in Argo CD, if it is known."""
-    is_local_host = destination.server is not None and _comparable_server(destination) is None
-    return _IN_CLUSTER if is_local_host else destination.name
 
 
 def select_target(declarations: Declarations, name: str | None) -> EffectiveTarget:

@@ -22,17 +22,12 @@ from nyl.git.config import shared_url
 from nyl.kubernetes.catalog.app_projects import app_project
 from nyl.kubernetes.catalog.applications import ApplicationNames, application, catalog_name
 from nyl.kubernetes.catalog.objects import CatalogContext
-from nyl.kubernetes.catalog.overrides import permission_warnings
+from nyl.kubernetes.catalog.project_rules import permission_warnings
+from nyl.kubernetes.declared.cluster_routes import SharedContext, is_same_server
 from nyl.kubernetes.declared.declarations import Declarations, collect_declarations
 from nyl.kubernetes.declared.group_releases import GroupRelease, empty_groups, empty_selector, group_releases
 from nyl.kubernetes.declared.groups import render_groups
-from nyl.kubernetes.declared.targets import (
-    EffectiveTarget,
-    SharedContext,
-    effective_target,
-    is_same_server,
-    overlapping_targets,
-)
+from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target, overlapping_targets
 from nyl.kubernetes.inputs.bindings import BindingContext
 from nyl.kubernetes.inputs.checks import check_statically
 from nyl.kubernetes.model.layout import release_folder

@@ -23,6 +23,13 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.core.http import certificate_fix, why_unanswered
 from nyl.core.structs import replace
 from nyl.core.yaml.scalars import WrittenFloat
+from nyl.kubernetes.expansion.chart_references import (
+    ChartOrigin,
+    ChartReference,
+    chart_reference,
+    is_exact_version,
+    is_single_version,
+)
 from nyl.kubernetes.expansion.helm import Helm
 from nyl.kubernetes.expansion.local_charts import (
     ARCHIVES,
@@ -35,14 +42,7 @@ from nyl.kubernetes.expansion.local_charts import (
     unpack_chart,
     unpacked,
 )
-from nyl.kubernetes.expansion.references import (
-    ChartOrigin,
-    ChartReference,
-    ExpansionProject,
-    chart_reference,
-    is_exact_version,
-    is_single_version,
-)
+from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.repositories import ChartRepositories, download_error
 from nyl.kubernetes.model.yaml_reading import read_values
 from nyl.kubernetes.sources.artifacts import CHART, Artifacts, GitFiles, manifest_key

@@ -23,16 +23,13 @@ from pathlib import Path
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.process.shims import is_asdf_shim, path_with_selected
 from nyl.core.process.supervision import MAX_CAPTURED_BYTES, ToolCall
 from nyl.core.process.tools import run_tool
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
-from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.model.sops import SopsEncrypted
-from nyl.kubernetes.model.yaml_reading import read_manifests
 
 _TIMEOUT = 300.0
 _MAX_STDERR = 64 * 1024
@@ -40,10 +37,6 @@ _UNREACHABLE_PROXY = "127.0.0.1:9"
 """An unreachable proxy keeps templating offline, even if a chart's schema has remote references."""
 _GO_GC = {"GOGC": "400"}
 """Helm is short-lived and otherwise spends a fifth of its time in garbage collection."""
-_SOURCE = re.compile(r"^---\n# Source: (.*)$", re.MULTILINE)
-"""The lines that Helm prints before each object: `---`, and a comment such as `# Source: web/templates/pod.yaml`."""
-_REPEATED_MARKER = re.compile(r"^(---\n# Source: .*\n)---(?=\s)", re.MULTILINE)
-"""A `---` that separates this comment from its object. Helm prints it if a chart has two `---` lines in a row."""
 _VERSION_NUMBER = re.compile(r"v?\d+\.\d+[\w.+-]*")
 _versions_lock = threading.Lock()
 
@@ -178,38 +171,6 @@ def version_number(identity: str) -> str:
     return found[0] if found else ""
 
 
-def helm_manifests(
-    output: bytes, template: Manifest, title: str, warnings: list[Diagnostic] | None = None
-) -> list[Manifest]:
-    """Parse the output of Helm or Kustomize. Raises NYL-YAML-INVALID."""
-    text = _REPEATED_MARKER.sub(r"\1", output.decode("utf-8", errors="replace"))
-    try:
-        return _parse(text, template, title, warnings)
-    except SopsEncrypted:
-        raise
-    except NylError as error:
-        raise _output_error(error, text, template, title) from None
-
-
-def remote_manifests(
-    data: bytes, template: Manifest, title: str, warnings: list[Diagnostic] | None = None
-) -> list[Manifest]:
-    """Parse a RemoteManifest's file. Raises NYL-YAML-INVALID with the line in that file."""
-    try:
-        return _parse(data.decode("utf-8"), template, title, warnings)
-    except SopsEncrypted:
-        raise
-    except NylError as error:
-        diagnostic = error.diagnostic
-        location = template.location
-        message = f"{location}: the file of {title} is not valid Kubernetes YAML: {diagnostic.message}"
-        raise NylError(diagnostic.code, message, "correct the remote file or `spec.url`", location=location) from None
-    except UnicodeDecodeError:
-        location = template.location
-        message = f"{location}: the file of {title} is not UTF-8."
-        raise NylError(Code.YAML_INVALID, message, "save the file as UTF-8", location=location) from None
-
-
 def _query_version(environ: Mapping[str, str], name: str, cancellation: CancellationToken) -> str:
     path = path_with_selected([name], environ)
     executable = shutil.which(name, path=path)
@@ -251,45 +212,3 @@ def _failure_reason(program: Program, result: ToolResult, errors: str) -> str:
     if result.exit_code != 0:
         return errors or f"it exited with code {result.exit_code}, signal {result.signal}"
     return f"it printed more than {MAX_CAPTURED_BYTES // 1024**2} MiB" if result.truncated else ""
-
-
-def _parse(text: str, requester: Manifest, title: str, warnings: list[Diagnostic] | None) -> list[Manifest]:
-    def warn_duplicate(key: str, line: int) -> None:
-        if warnings is not None:
-            source = _source_at(text, line) or f"line {line}"
-            problem = f"{title} has the duplicate key {key!r} in {source}; the last value is used"
-            warnings.append(requester.warning(problem, "check that the rendered value is the intended one"))
-
-    def warn_tag(tag: str, line: int) -> None:
-        if warnings is not None:
-            source = _source_at(text, line) or f"line {line}"
-            problem = f"{title} has an unquoted {tag} in {source}; like kubectl, nyl reads it as a tag and drops it"
-            fix = "if it is part of the value, put the value in quotes"
-            warnings.append(replace(requester.warning(problem, fix), quotes_value=True))
-
-    try:
-        parsed = read_manifests(text, title, on_duplicate=warn_duplicate, reject_sops=True, on_unknown_tag=warn_tag)
-    except SopsEncrypted as error:
-        line = error.diagnostic.location.line if error.diagnostic.location else 0
-        raise SopsEncrypted(f"{_source_at(text, line) or 'a document'} from {title}", requester.location) from None
-    return [replace(requester, value=item.value, helm_source=item.helm_source) for item in parsed]
-
-
-def _source_at(text: str, line: int) -> str | None:
-    """Return the chart template that produced an output line."""
-    above = _SOURCE.findall("\n".join(text.split("\n")[:line]))
-    return above[-1].strip() if above else None
-
-
-def _output_error(error: NylError, text: str, requester: Manifest, title: str) -> NylError:
-    diagnostic = error.diagnostic
-    line = diagnostic.location.line if diagnostic.location else 0
-    source = _source_at(text, line)
-    location = requester.location
-    problem = f"{title} produced invalid Kubernetes YAML" + (f" in {source}" if source else "")
-    return NylError(
-        diagnostic.code,
-        f"{location}: {problem}: {diagnostic.message}",
-        "correct the chart or its values; `helm template --debug` with the same values prints the invalid YAML",
-        location=location,
-    )

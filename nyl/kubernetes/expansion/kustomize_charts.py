@@ -18,10 +18,10 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from nyl.core.structs import replace
+from nyl.kubernetes.expansion.chart_references import ChartReference, chart_reference
 from nyl.kubernetes.expansion.chart_rendering import ChartCall, ValueFile
 from nyl.kubernetes.expansion.helm import HelmAnswer
 from nyl.kubernetes.expansion.local_charts import ChartContent
-from nyl.kubernetes.expansion.references import ChartReference, chart_reference
 
 HELM_OPTIONS = ("--enable-helm", "--helm-command", "/bin/sh")
 PULLED_SCHEMES = ("https://", "http://", "oci://")

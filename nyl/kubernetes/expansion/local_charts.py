@@ -21,7 +21,8 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.trees import TreeEntry
-from nyl.kubernetes.expansion.references import ChartOrigin, ChartReference, ExpansionProject
+from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReference
+from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.tree_reader import TreeReader
 from nyl.kubernetes.expansion.tree_reader import read_regular_files as read_regular_files
 from nyl.kubernetes.sources.artifacts import GitFiles

@@ -22,8 +22,8 @@ from urllib.parse import unquote, urlsplit
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.refs import without_credentials
+from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReference
 from nyl.kubernetes.expansion.helm import Helm
-from nyl.kubernetes.expansion.references import ChartOrigin, ChartReference
 from nyl.kubernetes.model.yaml_reading import read_values
 from nyl.project.config import HelmRepository
 from nyl.project.secrets import SecretsProvider, how_to_set

@@ -19,16 +19,11 @@ from msgspec import Struct
 from nyl.core.diagnostics import NylError
 from nyl.git.history import is_ancestor
 from nyl.kubernetes.catalog.applications import ApplicationNames, catalog_name
+from nyl.kubernetes.declared.cluster_routes import ClusterRoute, SharedContext, is_same_cluster, routed_targets
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.declared.group_releases import GroupRelease
 from nyl.kubernetes.declared.session import RenderSession
-from nyl.kubernetes.declared.targets import (
-    ClusterRoute,
-    EffectiveTarget,
-    SharedContext,
-    is_same_cluster,
-    routed_targets,
-)
+from nyl.kubernetes.declared.targets import EffectiveTarget
 from nyl.kubernetes.inputs.reading import InputSource
 from nyl.kubernetes.inputs.resolution import ResolvedInputs
 from nyl.kubernetes.inputs.sources import UNKNOWN

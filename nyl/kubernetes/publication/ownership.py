@@ -20,7 +20,7 @@ message then explains this "assumption". If both targets already deploy the same
 is doubtful, so further additions are only warnings. Deletions remain errors, because they cannot be undone.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import partial
 from itertools import combinations, islice
@@ -31,20 +31,30 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
-from nyl.kubernetes.catalog.options import SYNC_OPTIONS
+from nyl.kubernetes.declared.cluster_routes import ClusterRoute, SharedContext, _with_assumption
 from nyl.kubernetes.declared.declarations import Declarations
-from nyl.kubernetes.declared.targets import ClusterRoute, SharedContext
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree
-from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_with
+from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
+from nyl.kubernetes.publication.neighbour_moves import (
+    _keeps_application,
+    _keeps_object,
+    _owner_in_neighbour,
+    _warn_about_moves,
+    departure_warnings,
+)
 from nyl.kubernetes.publication.neighbours import NO_FILES, DeclaredTarget, Neighbour, was_for_another_cluster
 from nyl.kubernetes.publication.publish import update_warnings
-from nyl.kubernetes.publication.removals import OtherUsers, is_lost, move_warnings, namespace_errors
+from nyl.kubernetes.publication.shared_deletions import (
+    _KEEP,
+    _ORPHAN,
+    _check_with_namespace_users,
+    _error,
+    _namespace_removal_errors,
+)
 from nyl.kubernetes.publication.tree_update import TreeUpdate
 
-_KEEP = f"`{SYNC_OPTIONS}: Prune=false,Delete=false`"
-_ORPHAN = "`applicationDeletionPolicy: Orphan`"
 _KEEP_VOLUMES = (
     f"; if the group is already deployed, first publish the annotation {_KEEP} on its volumes and "
     "`namespace.policy: Retain`, because Argo CD deletes what its Releases leave in their old namespace"
@@ -105,24 +115,6 @@ def checked_update(
     warnings = _check_with_namespace_users(find_warnings, neighbours, deployed_objects)
     warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
     return CheckedUpdate(replace(update, losses=errors), warnings)
-
-
-def _namespace_removal_errors(old: TreeFiles, new: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
-    return [error.diagnostic for error in namespace_errors(old, new, users)]
-
-
-def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neighbour]) -> Iterator[Diagnostic]:
-    """Warn about objects that move from this target to a neighbour, if Argo CD may delete them on the way."""
-    leaving = {key: found for key, found in old.objects.items() if key not in new.objects}
-    staying_namespaces = {key for key in new.objects if key.defined_namespace}
-    for neighbour in (each for each in neighbours if each.shares_cluster):
-        new_owners = {}
-        for key, found in leaving.items():
-            is_namespace = key.defined_namespace is not None
-            if not is_namespace and (owner := _owner_in_neighbour(neighbour, key, found.application)):
-                new_owners[key] = neighbour.describe(owner)
-        warnings = _warn_about_moves(old, new_owners, new.applications, staying_namespaces)
-        yield from _with_assumption(warnings, neighbour.cluster_assumption)
 
 
 class _Comparison(Struct, frozen=True):
@@ -285,173 +277,9 @@ def _declared_by_both(first: DeclaredTarget, second: DeclaredTarget) -> Iterator
         yield _object_conflict(objects, name, other_owner, fix, Severity.ERROR)
 
 
-def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterator[NylError]:
-    """Yield an error for each part of a tree whose deletion would delete a neighbour's objects."""
-    if not neighbours:
-        return
-    problems = _check_with_namespace_users(partial(_deleted_namespaces, files), neighbours)
-    for neighbour in neighbours:
-        if neighbour.shares_argocd:
-            problems += _with_assumption(_deleted_applications(files, neighbour), neighbour.argocd_assumption)
-        if neighbour.shares_cluster:
-            problems += _with_assumption(_deleted_objects(files, neighbour), neighbour.cluster_assumption)
-    yield from map(_error, problems)
-
-
-def _deleted_namespaces(files: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
-    # Include Namespaces that Argo CD deletes only after a person confirms: the teardown cannot finish without that.
-    return [error.diagnostic for error in namespace_errors(files, NO_FILES, users, is_confirmed=True)]
-
-
-def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
-    for application in files.children:
-        if application.cascades and application.file in neighbour.files.paths:
-            yield Diagnostic(
-                Code.APPLICATION_TAKEN,
-                f"DeploymentTarget {neighbour.name} also has Application {application}, so deleting it can delete "
-                "that target's objects.",
-                f"publish {_ORPHAN} in its ApplicationGroup, then tear down with --allow-incomplete",
-            )
-
-
-def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
-    shared = (key for key in files.objects if key in neighbour.files.objects and key.defined_namespace is None)
-    owners = {files.objects[key].path: files.objects[key].application for key in shared}
-    lost = [
-        str(manifest.identity)
-        for path, manifest in files.manifests(owners).items()
-        if is_deleted_with(owners[path], manifest) and not manifest.identity.is_generated
-    ]
-    if lost:
-        yield Diagnostic(
-            Code.OBJECT_TAKEN,
-            f"The teardown would delete {counted(len(lost), 'object')} that DeploymentTarget {neighbour.name} also "
-            f"deploys: {enumerated(lost)}.",
-            f"publish the annotation {_KEEP} on these objects, and wait until Argo CD has synced that change",
-        )
-
-
-def _with_assumption(diagnostics: Iterable[Diagnostic], assumption: SharedContext | None) -> Iterable[Diagnostic]:
-    """Add the assumption about the cluster, if there is one, to each message and fix."""
-    return map(assumption.explain, diagnostics) if assumption else diagnostics
-
-
 def _first_as_warning(conflicts: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
     """Keep one conflict as a warning. If the clusters are in fact different, every Release would be reported."""
     return (replace(first, severity=Severity.WARNING) for first in islice(conflicts, 1))
-
-
-def _check_with_namespace_users(
-    check: Callable[[OtherUsers], list[Diagnostic]],
-    neighbours: Sequence[Neighbour],
-    ignored: Collection[ObjectKey] = (),
-) -> list[Diagnostic]:
-    """Call `check(users)`, and return its diagnostics with any assumption that they depend on.
-
-    `users("shop")` lists the neighbours' Applications in that namespace, as `["argocd/web of DeploymentTarget prod"]`.
-    The `ignored` objects, which this target deploys too, do not count as a neighbour's use of the namespace.
-    """
-    diagnostics = check(partial(_namespace_users, neighbours, ignored))
-    assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
-    if not diagnostics or assumption is None:
-        return diagnostics
-    # Check again without the neighbours whose cluster is only assumed. Results that disappear depend on the assumption.
-    certain_neighbours = [neighbour for neighbour in neighbours if not neighbour.cluster_assumption]
-    certain = check(partial(_namespace_users, certain_neighbours, ignored))
-    return [each if each in certain else assumption.explain(each) for each in diagnostics]
-
-
-def _namespace_users(neighbours: Iterable[Neighbour], ignored: Collection[ObjectKey], namespace: str) -> list[str]:
-    """Describe the neighbours' Applications that have objects in a namespace, other than the `ignored` ones."""
-    users = set()
-    for neighbour in (each for each in neighbours if each.shares_cluster):
-        for key, found in neighbour.files.objects.items():
-            if key.namespace == namespace and key not in ignored:
-                users.add(neighbour.describe(found.application))
-        # Without the published tree, only the declarations show who uses the namespace.
-        if neighbour.read_error:
-            for address, name in neighbour.declared.applications.items():
-                if neighbour.declared.releases[address].destination == namespace:
-                    users.add(neighbour.describe(name))
-    return sorted(users)
-
-
-def _keeps_application(neighbour: Neighbour, application: TreeApplication) -> bool:
-    """Predict whether the neighbour's next publication will still have one of its published Applications."""
-    if neighbour.is_ahead:  # It was published from this source commit or a later one, so no removal is pending.
-        return True
-    if neighbour.declared.plan is None:
-        # Its declarations cannot be read, so guess. Before a move, users set `applicationDeletionPolicy: Orphan`, which
-        # turns `cascades` off. Assume that such an Application is moving, and that any other stays.
-        return application.cascades or application.is_catalog
-    return str(application) in neighbour.declared.application_names
-
-
-def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
-    """Predict whether the neighbour's next publication will still have one of its published objects."""
-    if neighbour.is_ahead or key in neighbour.declared.objects:
-        return True
-    found = neighbour.files.objects[key]
-    application = found.application
-    remaining_application = application if _keeps_application(neighbour, application) else None
-    is_rendered = neighbour.declared.plan is not None and _unrendered_application(neighbour, application) is None
-    if is_rendered:  # The declarations are known, and no longer have the object.
-        return False
-    # The Release cannot be rendered, so guess from the published object. Users protect an object before they move it,
-    # for example with `Prune=false`. Assume that a protected object is moving, and that any other stays. `is_lost` is
-    # true for an unprotected object, which Argo CD may delete if it leaves its Application.
-    manifest = neighbour.files.manifests([found.path]).get(found.path)
-    return manifest is not None and is_lost(manifest, application, remaining_application)
-
-
-def _owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeApplication) -> str | None:
-    """Return the name of the neighbour's Application that has, or will have, an object of our `application`."""
-    if key in neighbour.files.objects:
-        return str(neighbour.files.objects[key].application)
-    declared = neighbour.declared
-    if key in declared.objects:
-        return declared.applications.get(declared.objects[key].release.address)
-    # The object may be in a Release that cannot be rendered. If such a Release has the name and namespace of
-    # `application`, and the neighbour has not published it yet, assume that the object is moving there.
-    likely_owner = _unrendered_application(neighbour, application)
-    is_published = any(str(child) == likely_owner for child in neighbour.files.children)
-    return None if is_published else likely_owner
-
-
-def _unrendered_application(neighbour: Neighbour, application: TreeApplication) -> str | None:
-    """Find a Release that the neighbour cannot render, and whose name and namespace match those of `application`.
-
-    Returns the name of that Release's Application. A Release cannot be rendered if it is broken or needs unit outputs.
-    """
-    _group_directory, _, release_name = application.directory.rpartition("/")
-    for release in neighbour.declared.unrendered:
-        if release.document.name == release_name and release.destination == application.destination_namespace:
-            return neighbour.declared.applications.get(release.address)
-    return None
-
-
-def _warn_about_moves(
-    files: TreeFiles,
-    new_owners: Mapping[ObjectKey, str],
-    remaining_applications: Mapping[str, TreeApplication],
-    staying_namespaces: Collection[ObjectKey],
-) -> Iterator[Diagnostic]:
-    """Warn about objects that leave the tree `files`. `new_owners` describes the Application that each moves to.
-
-    The last two arguments are the Applications, by file, and the Namespaces that the tree still has after the move.
-    """
-    owner_by_namespace = {key.namespace: owner for key, owner in new_owners.items()}
-    moved: dict[TreeApplication, dict[str, str]] = {}
-    for key, found in files.objects.items():
-        new_owner = new_owners.get(key)
-        # A Namespace that leaves the tree is reported together with the moving objects that it contains.
-        contains_moving_objects = key.defined_namespace in owner_by_namespace
-        if contains_moving_objects and key not in staying_namespaces:
-            new_owner = owner_by_namespace[key.defined_namespace or ""]
-        if new_owner is not None:
-            moved.setdefault(found.application, {})[found.path] = new_owner
-    for application, owner_by_path in moved.items():
-        yield from move_warnings(files, application, remaining_applications.get(application.file), owner_by_path)
 
 
 def _is_exclusive(key: ObjectKey, facts: FileFacts) -> bool:
@@ -461,10 +289,6 @@ def _is_exclusive(key: ObjectKey, facts: FileFacts) -> bool:
 
 def _changes_destination(old: TreeFiles, new: TreeFiles) -> bool:
     return bool(old.children and new.children and old.children[0].cluster != new.children[0].cluster)
-
-
-def _error(diagnostic: Diagnostic) -> NylError:
-    return NylError(diagnostic.code, diagnostic.message, diagnostic.fix, location=diagnostic.location)
 
 
 def _separation_fix(objects: Collection[ObjectKey], target: str, namespace: str, group: str, caution: str = "") -> str:

@@ -23,7 +23,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.kubernetes.catalog.options import SYNC_OPTIONS
-from nyl.kubernetes.catalog.overrides import violations
+from nyl.kubernetes.catalog.project_rules import violations
 from nyl.kubernetes.model.layout import PLACEHOLDER
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.publication.applications import (

@@ -31,8 +31,9 @@ from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.core.structs import replace
 from nyl.git.repository import own_place
 from nyl.kubernetes.declared.group_releases import GroupRelease, empty_groups, empty_selector, group_releases
-from nyl.kubernetes.declared.groups import GroupSpecCache, render_groups
+from nyl.kubernetes.declared.groups import render_groups
 from nyl.kubernetes.declared.session import RenderSession
+from nyl.kubernetes.declared.spec_rendering import GroupSpecCache
 from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target, overlaps_of
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.inputs.bindings import BindingContext

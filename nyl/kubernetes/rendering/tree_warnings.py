@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.core.text import nearest
-from nyl.kubernetes.catalog.overrides import permission_warnings
+from nyl.kubernetes.catalog.project_rules import permission_warnings
 from nyl.kubernetes.declared.group_releases import source_files
 from nyl.kubernetes.model.layout import (
     RenderedRelease,

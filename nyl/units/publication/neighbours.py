@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 
 from nyl.core.diagnostics import NylError, Problems
+from nyl.kubernetes.declared.cluster_routes import ClusterRoute, routed_targets
 from nyl.kubernetes.declared.declarations import collect_declarations
-from nyl.kubernetes.declared.targets import ClusterRoute, routed_targets
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.publication.neighbours import Neighbour, find_neighbours
 from nyl.units.source_project import SourceProject

@@ -6,7 +6,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.kubernetes.catalog.applications import application
 from nyl.kubernetes.catalog.objects import argocd_object
-from nyl.kubernetes.catalog.overrides import customized, permission_warnings
+from nyl.kubernetes.catalog.overrides import customized
+from nyl.kubernetes.catalog.project_rules import permission_warnings
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import ReleaseCustomization
 from tests.support.kubernetes.catalog import context, group, release

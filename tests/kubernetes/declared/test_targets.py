@@ -6,7 +6,8 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError
-from nyl.kubernetes.declared.targets import ClusterRoute, EffectiveTarget, select_target, selected_groups
+from nyl.kubernetes.declared.cluster_routes import ClusterRoute
+from nyl.kubernetes.declared.targets import EffectiveTarget, select_target, selected_groups
 from nyl.kubernetes.model.resources import Cluster, Destination
 from tests.support.kubernetes.project import CLUSTER, GROUP, PROJECT, TARGET, declarations
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from nyl.core.structs import replace
-from nyl.kubernetes.expansion.ordering import in_stable_order, without_repeated_crds
+from nyl.kubernetes.expansion.unstable_charts import in_stable_order, without_repeated_crds
 from nyl.kubernetes.model.manifests import Manifest
 from tests.kubernetes.expansion.building import expand, helm_chart, manifest
 from tests.support.kubernetes.charts import below, chart_files

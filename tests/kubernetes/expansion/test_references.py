@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.diagnostics import Location, NylError
-from nyl.kubernetes.expansion.references import ChartOrigin, ChartReference, chart_reference, component_reference
+from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReference, chart_reference, component_reference
 
 COMMIT = "3f1c9a" + "0" * 34
 

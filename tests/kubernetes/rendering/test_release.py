@@ -7,7 +7,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KindScope, Manifest, declared_scope
-from nyl.kubernetes.rendering.release import NamespaceRules, Placement, ReleaseFiles
+from nyl.kubernetes.rendering.release_files import NamespaceRules, Placement, ReleaseFiles
 
 RULES = NamespaceRules("platform/web", "web", ("extra",))
 FREE = NamespaceRules("web", "web", is_checked=False)

@@ -1,0 +1,97 @@
+"""Compare a Release with a cluster."""
+
+from collections.abc import Mapping, Sequence
+
+from nyl.core.structs import replace
+from nyl.kubernetes.direct.kubectl import (
+    KubectlVerb,
+    Phase,
+)
+from nyl.kubernetes.direct.live_cluster import (
+    ClusterError,
+    ClusterObject,
+    LiveCluster,
+    _declared_scopes,
+)
+from nyl.kubernetes.model.manifests import (
+    ObjectIdentity,
+    manifest_bytes,
+)
+
+_IMMUTABLE_ERRORS = ("field is immutable", "pod updates may not change")
+_OUTDATED_CRD_ERRORS = ("no matches for kind", "failed to create typed patch object", "is invalid")
+
+
+def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool:
+    """Add the differences to the cluster's output, and return whether there are any. Raises ClusterError.
+
+    `kubectl diff` needs a server-side dry run. An object for which that is impossible is printed in full instead.
+    """
+    missing_namespaces = _missing_namespaces(cluster, objects)
+    crd_kinds = _declared_scopes(obj.manifest for obj in objects)
+    definitions_differ = _diff(cluster, [obj for obj in objects if obj.schedule.phase is Phase.DEFINITIONS])
+    differs = definitions_differ
+    ordinary = []
+    may_need_new_crd = []
+    for obj in objects:
+        if obj.schedule.phase is Phase.DEFINITIONS or obj.is_kept:
+            continue
+        lacks_crd = obj.kind in crd_kinds and not cluster.serves(obj.kind)
+        if obj.is_generated:
+            cluster.output.append(_as_added_file(obj, "created by every apply"))
+        elif obj.identity.namespace in missing_namespaces or lacks_crd:
+            cluster.output.append(_as_added_file(obj, "new"))
+            differs = True
+        elif obj.live and obj.schedule.reruns:
+            # An apply deletes this task first, so a change to an immutable field is not an error.
+            differs |= _diff(cluster, [obj], _IMMUTABLE_ERRORS, "replaced")
+        elif obj.kind in crd_kinds and definitions_differ:
+            # The dry run uses the installed CRD, which may reject an object that the Release's CRD accepts.
+            may_need_new_crd.append(obj)
+        else:
+            ordinary.append(obj)
+    differs |= _diff(cluster, ordinary)
+    differs |= _diff(cluster, may_need_new_crd, _OUTDATED_CRD_ERRORS, "does not match the installed CRD")
+    return differs
+
+
+def _missing_namespaces(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> set[str]:
+    """Return the objects' namespaces that do not exist yet. Warn about those that the Release does not create."""
+    in_release = {obj.identity.name: obj.live for obj in objects if obj.kind == ("", "Namespace")}
+    external = {obj.identity.namespace for obj in objects if obj.live is None} - {"", *in_release}
+    try:
+        existing = {found.name for found in cluster.get(ObjectIdentity("", "Namespace", "", name) for name in external)}
+    except ClusterError:  # Users who are confined to a namespace often cannot read Namespace objects.
+        existing = external
+    for name in sorted(external - existing):
+        cluster.warnings.append(f"namespace {name} does not exist; create it before running `nyl apply`")
+    return (external - existing) | {name for name, live in in_release.items() if live is None}
+
+
+def _diff(cluster: LiveCluster, objects: Sequence[ClusterObject], expected: Sequence[str] = (), note: str = "") -> bool:
+    """Run a server-side diff. Objects that fail with an `expected` message are printed in full with a note."""
+    start = len(cluster.output)
+    try:
+        return cluster.submit(KubectlVerb.DIFF, objects, "--force-conflicts")
+    except ClusterError as error:
+        if not any(message in str(error) for message in expected):
+            raise
+    # Discard the partial output. If there are several objects, diff them one by one to find those that fail.
+    del cluster.output[start:]
+    if len(objects) == 1:
+        cluster.output.append(_as_added_file(objects[0], note))
+    else:
+        for obj in objects:
+            _diff(cluster, [obj], expected, note)
+    return True
+
+
+def _as_added_file(obj: ClusterObject, note: str) -> str:
+    """Format an object as an added file. Like kubectl, mask a Secret's values."""
+    value = dict(obj.manifest.value)
+    if obj.kind == ("", "Secret"):
+        for field in value.keys() & {"data", "stringData"}:
+            value[field] = dict.fromkeys(value[field], "***") if isinstance(value[field], Mapping) else "***"
+    lines = manifest_bytes(replace(obj.manifest, value=value)).decode().splitlines()
+    header = f"--- /dev/null\n+++ {obj.identity} ({note})\n@@ -0,0 +1,{len(lines)} @@\n"
+    return header + "".join(f"+{line}\n" for line in lines)

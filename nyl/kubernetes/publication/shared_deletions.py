@@ -1,0 +1,106 @@
+"""Stop a target from deleting what a neighbour uses."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.text import counted, enumerated
+from nyl.kubernetes.catalog.options import SYNC_OPTIONS
+from nyl.kubernetes.declared.cluster_routes import _with_assumption
+from nyl.kubernetes.model.layout import ObjectKey
+from nyl.kubernetes.publication.applications import TreeFiles, is_deleted_with
+from nyl.kubernetes.publication.neighbours import NO_FILES, Neighbour
+from nyl.kubernetes.publication.removals import OtherUsers, namespace_errors
+
+_KEEP = f"`{SYNC_OPTIONS}: Prune=false,Delete=false`"
+_ORPHAN = "`applicationDeletionPolicy: Orphan`"
+
+
+def _namespace_removal_errors(old: TreeFiles, new: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
+    return [error.diagnostic for error in namespace_errors(old, new, users)]
+
+
+def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterator[NylError]:
+    """Yield an error for each part of a tree whose deletion would delete a neighbour's objects."""
+    if not neighbours:
+        return
+    problems = _check_with_namespace_users(partial(_deleted_namespaces, files), neighbours)
+    for neighbour in neighbours:
+        if neighbour.shares_argocd:
+            problems += _with_assumption(_deleted_applications(files, neighbour), neighbour.argocd_assumption)
+        if neighbour.shares_cluster:
+            problems += _with_assumption(_deleted_objects(files, neighbour), neighbour.cluster_assumption)
+    yield from map(_error, problems)
+
+
+def _deleted_namespaces(files: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
+    # Include Namespaces that Argo CD deletes only after a person confirms: the teardown cannot finish without that.
+    return [error.diagnostic for error in namespace_errors(files, NO_FILES, users, is_confirmed=True)]
+
+
+def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
+    for application in files.children:
+        if application.cascades and application.file in neighbour.files.paths:
+            yield Diagnostic(
+                Code.APPLICATION_TAKEN,
+                f"DeploymentTarget {neighbour.name} also has Application {application}, so deleting it can delete "
+                "that target's objects.",
+                f"publish {_ORPHAN} in its ApplicationGroup, then tear down with --allow-incomplete",
+            )
+
+
+def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
+    shared = (key for key in files.objects if key in neighbour.files.objects and key.defined_namespace is None)
+    owners = {files.objects[key].path: files.objects[key].application for key in shared}
+    lost = [
+        str(manifest.identity)
+        for path, manifest in files.manifests(owners).items()
+        if is_deleted_with(owners[path], manifest) and not manifest.identity.is_generated
+    ]
+    if lost:
+        yield Diagnostic(
+            Code.OBJECT_TAKEN,
+            f"The teardown would delete {counted(len(lost), 'object')} that DeploymentTarget {neighbour.name} also "
+            f"deploys: {enumerated(lost)}.",
+            f"publish the annotation {_KEEP} on these objects, and wait until Argo CD has synced that change",
+        )
+
+
+def _check_with_namespace_users(
+    check: Callable[[OtherUsers], list[Diagnostic]],
+    neighbours: Sequence[Neighbour],
+    ignored: Collection[ObjectKey] = (),
+) -> list[Diagnostic]:
+    """Call `check(users)`, and return its diagnostics with any assumption that they depend on.
+
+    `users("shop")` lists the neighbours' Applications in that namespace, as `["argocd/web of DeploymentTarget prod"]`.
+    The `ignored` objects, which this target deploys too, do not count as a neighbour's use of the namespace.
+    """
+    diagnostics = check(partial(_namespace_users, neighbours, ignored))
+    assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
+    if not diagnostics or assumption is None:
+        return diagnostics
+    # Check again without the neighbours whose cluster is only assumed. Results that disappear depend on the assumption.
+    certain_neighbours = [neighbour for neighbour in neighbours if not neighbour.cluster_assumption]
+    certain = check(partial(_namespace_users, certain_neighbours, ignored))
+    return [each if each in certain else assumption.explain(each) for each in diagnostics]
+
+
+def _namespace_users(neighbours: Iterable[Neighbour], ignored: Collection[ObjectKey], namespace: str) -> list[str]:
+    """Describe the neighbours' Applications that have objects in a namespace, other than the `ignored` ones."""
+    users = set()
+    for neighbour in (each for each in neighbours if each.shares_cluster):
+        for key, found in neighbour.files.objects.items():
+            if key.namespace == namespace and key not in ignored:
+                users.add(neighbour.describe(found.application))
+        # Without the published tree, only the declarations show who uses the namespace.
+        if neighbour.read_error:
+            for address, name in neighbour.declared.applications.items():
+                if neighbour.declared.releases[address].destination == namespace:
+                    users.add(neighbour.describe(name))
+    return sorted(users)
+
+
+def _error(diagnostic: Diagnostic) -> NylError:
+    return NylError(diagnostic.code, diagnostic.message, diagnostic.fix, location=diagnostic.location)
