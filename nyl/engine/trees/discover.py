@@ -34,7 +34,7 @@ from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.adoption.sources import selects
 from nyl.kubernetes.adoption.targets import TargetChoice
 from nyl.kubernetes.adoption.trial import OverlaidTree, TrialRendering, yaml_files
-from nyl.kubernetes.declared.groups import OWN_FOLDER
+from nyl.kubernetes.declared.groups import GROUP_FILE_STEM
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession
 from nyl.kubernetes.rendering.plan import excluded_source_directories
 from nyl.project.config import FILE_NAME, NEW_PROJECT
@@ -178,7 +178,7 @@ def _problems_of(outcome: ConversionOutcome) -> Iterator[tuple[_Problem, str, Lo
         fix = review.fix
         if review.disables:
             message += " The Release is disabled."
-            fix += f"; then remove the Release from `source.exclude` in {draft.directory}/{OWN_FOLDER}.yaml"
+            fix += f"; then remove the Release from `source.exclude` in {draft.directory}/{GROUP_FILE_STEM}.yaml"
         yield _Problem(Code.APPLICATION_REVIEW, message, fix), document.name, Location(draft.file)
 
 

@@ -57,7 +57,7 @@ from nyl.kubernetes.adoption.targets import (
 from nyl.kubernetes.adoption.trial import TrialRendering
 from nyl.kubernetes.catalog.applications import ApplicationNames, checked_name
 from nyl.kubernetes.declared.group_releases import source_files
-from nyl.kubernetes.declared.groups import OWN_FOLDER
+from nyl.kubernetes.declared.groups import GROUP_FILE_STEM
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KEEP_LIVE_SECRET, KindScope, ObjectIdentity
 from nyl.kubernetes.model.resources import ProjectManagement, ReleaseDocument
@@ -417,7 +417,7 @@ def _group_files(
     group = resource("ApplicationGroup", posixpath.basename(directory), spec, target.labels)
     text = documents_text(new_definitions) + "---\n" if new_definitions else ""
     text += group_text(group, drafts)
-    yield f"{directory}/{OWN_FOLDER}.yaml", text.encode()
+    yield f"{directory}/{GROUP_FILE_STEM}.yaml", text.encode()
     for draft in drafts:
         yield draft.file, release_text(draft, spec).encode()
         yield from draft.files.items()

@@ -1,11 +1,8 @@
-"""Customize the Argo CD Applications that nyl generates, and check them against their AppProjects.
+"""Merge a Release's `applicationOverride` into the Argo CD Application that nyl generates for it.
 
-`customized` merges a Release's `applicationOverride`, such as `{metadata: {labels: {team: web}}}`, into its
-Application. The Release's group must allow each field with a dotted glob, such as `metadata.labels.*`, `spec.info.**`
-or, for a key that contains dots, `metadata.annotations."example.com/*"`.
-
-`permission_warnings` checks the finished Applications, using `violations`. A violation is only a warning, because
-Argo CD's global projects can grant permissions that nyl cannot see.
+`customized` splits an override such as `{metadata: {labels: {team: web}}}` into its leaves, and checks and sets each
+one. The Release's ApplicationGroup must allow each field with a dotted glob, which `glob_matches` evaluates. Examples
+are `metadata.labels.*`, `spec.info.**` and, for a key that contains dots, `metadata.annotations."example.com/*"`.
 """
 
 import re
@@ -23,6 +20,8 @@ from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import ApplicationGroup, ReleaseCustomization
 
 _Path = tuple[str, ...]
+_Glob = tuple[re.Pattern[str] | None, ...]
+"""A regular expression for each segment of a glob, or None for `**`."""
 _ADDED_OPTIONS: _Path = ("spec", "syncPolicy", "+syncOptions")
 _PROTECTED: tuple[_Path, ...] = (
     ("apiVersion",),
@@ -165,8 +164,8 @@ def _set_path(value: Mapping[str, Any], path: _Path, new: Any) -> dict[str, Any]
 
 
 @lru_cache(maxsize=1024)
-def parse_path_glob(text: str) -> tuple[re.Pattern[str] | None, ...]:
-    """Parse a glob into segments, with None for `**`. `*` is a wildcard even in quotes. Raises ValueError."""
+def parse_path_glob(text: str) -> _Glob:
+    """Parse a glob. `*` is a wildcard even in quotes. Raises ValueError."""
     segments: list[re.Pattern[str] | None] = []
     position = 0
     while match := _SEGMENT.match(text, position):
@@ -190,9 +189,8 @@ def _segment_regex(segment: str) -> str:
     return "(?s:" + ".*".join(re.escape(part) for part in re.split(r"\*+", segment)) + ")"
 
 
-def _matches(pattern: tuple[re.Pattern[str] | None, ...], path: tuple[str, ...]) -> bool:
+def _matches(pattern: _Glob, path: tuple[str, ...]) -> bool:
     # `**` can match any number of keys, so track every position in the pattern that the keys so far can reach.
-    # None in the pattern stands for `**`.
     positions = _skip_globstars(pattern, {0})
     for key in path:
         next_positions = set()
@@ -206,7 +204,7 @@ def _matches(pattern: tuple[re.Pattern[str] | None, ...], path: tuple[str, ...])
     return len(pattern) in positions
 
 
-def _skip_globstars(pattern: tuple[re.Pattern[str] | None, ...], positions: set[int]) -> set[int]:
+def _skip_globstars(pattern: _Glob, positions: set[int]) -> set[int]:
     """Add the positions that follow a `**`, which may also match no key."""
     reachable = set(positions)
     for position in positions:

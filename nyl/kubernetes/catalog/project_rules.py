@@ -1,4 +1,9 @@
-"""Check Applications against their AppProjects."""
+"""Predict whether Argo CD rejects an Application because its AppProject does not permit what it deploys.
+
+For example, a project without a `clusterResourceWhitelist` forbids an Application that contains a Namespace.
+`violations` checks one Application, and `permission_warnings` all those that nyl generates for a DeploymentTarget.
+A violation is only a warning, because Argo CD's global projects can grant permissions that nyl cannot see.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
@@ -20,7 +25,7 @@ _DEFAULT_PROJECT: _ArgoSpec = {
 def permission_warnings(
     catalog: Collection[Manifest], argocd_namespace: str, objects_in: Callable[[str], Iterable[ObjectIdentity]]
 ) -> Iterator[Diagnostic]:
-    """Warn about each generated Application in `catalog` that its AppProject forbids.
+    """Warn about each Application in `catalog`, the generated Argo CD objects, that its AppProject forbids.
 
     An Application is skipped if its project is neither in `catalog` nor `default`. `objects_in` lists the objects under
     an Application's source path. An object without a namespace is treated as cluster-scoped.
@@ -60,9 +65,11 @@ def violations(
     An example is `("kind Namespace", "clusterResourceWhitelist")`.
     """
     spec = application.value["spec"]
-    own_namespace = application.identity.namespace
-    if own_namespace != argocd_namespace and not _permits(_entries(project, "sourceNamespaces", str), own_namespace):
-        yield f"source namespace {own_namespace}", "sourceNamespaces"
+    source_namespace = application.identity.namespace
+    if source_namespace != argocd_namespace and not _permits(
+        _entries(project, "sourceNamespaces", str), source_namespace
+    ):
+        yield f"source namespace {source_namespace}", "sourceNamespaces"
     url = spec["source"]["repoURL"]
     url_patterns = [_normalized_url(pattern) for pattern in _entries(project, "sourceRepos", str)]
     if not _permits(url_patterns, _normalized_url(url)):

@@ -1,4 +1,11 @@
-"""Decide whether two targets share a cluster."""
+"""Decide whether two DeploymentTargets ("targets") deploy to the same real cluster, or through the same Argo CD.
+
+Differently named Cluster resources can describe one cluster. `ClusterRoute.shares_cluster` uses the first that applies:
+
+1. Both targets use one Argo CD, and their destinations have names there, such as `eu`. It compares the names.
+2. Both Clusters have the same name, or the address of an API server. It compares those.
+3. It compares their kubeconfig contexts. A match is only an *assumption*, which `SharedContext` explains in messages.
+"""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -151,6 +158,6 @@ def _registered_name(destination: Destination) -> str | None:
     return _IN_CLUSTER if is_local_host else destination.name
 
 
-def _with_assumption(diagnostics: Iterable[Diagnostic], assumption: SharedContext | None) -> Iterable[Diagnostic]:
+def with_assumption(diagnostics: Iterable[Diagnostic], assumption: SharedContext | None) -> Iterable[Diagnostic]:
     """Add the assumption about the cluster, if there is one, to each message and fix."""
     return map(assumption.explain, diagnostics) if assumption else diagnostics

@@ -1,14 +1,13 @@
-"""Render and validate the ApplicationGroups that a DeploymentTarget selects.
+"""Load the ApplicationGroups that a DeploymentTarget selects.
 
-An ApplicationGroup sets the Argo CD options for the Releases in its source directory. Its spec is a Jinja template:
+An ApplicationGroup sets the Argo CD options for the Releases in its source directory:
 
     spec:
       destinationNamespace: 'shop-{{ target.metadata.name }}'
-      applicationNameTemplate: '{{ target.metadata.name }}-{{ release.name }}'
       source: {repositoryRef: {name: shop}, revision: main, commit: 4f2a...}
 
-`render_groups` renders each spec for one target, checks it against the schema and converts it to an `ApplicationGroup`.
-`applicationNameTemplate` is kept verbatim, because it is rendered later for each Release.
+`render_group` renders the spec's templates for one target. It then fills in the defaults, checks what the schema
+cannot, such as references and paths, and returns an `ApplicationGroup`.
 
 A source with a `commit`, as above, is in a remote repository. `nyl update source-locks` edits that commit in the file.
 """
@@ -23,7 +22,7 @@ from nyl.core.pointers import field_path
 from nyl.core.text import suggest
 from nyl.kubernetes.catalog.overrides import parse_path_glob
 from nyl.kubernetes.declared.declarations import Declarations
-from nyl.kubernetes.declared.spec_rendering import GroupSpec, _render_spec
+from nyl.kubernetes.declared.spec_rendering import GroupSpec, render_spec
 from nyl.kubernetes.declared.targets import EffectiveTarget, selected_groups
 from nyl.kubernetes.model.resources import (
     ApplicationDeletionPolicy,
@@ -42,7 +41,7 @@ from nyl.project.files.paths import local_path
 from nyl.project.parsing.values import resource_error
 from nyl.project.resources import GitRepository, resolve_repository
 
-OWN_FOLDER = "_application-group"
+GROUP_FILE_STEM = "_application-group"
 """A group declared in `shop/_application-group.yaml` has the default source directory `shop`."""
 DEFAULT_INCLUDE = ("*.yaml", "*.yml", "*.json")
 _LITERAL_SOURCE_FIELDS = (
@@ -55,12 +54,12 @@ _LITERAL_SOURCE_FIELDS = (
 """The fields of a remote `spec.source` that must be written without templates."""
 
 
-SpecOf = Callable[[GroupDocument], GroupSpec | None]
+SpecRenderer = Callable[[GroupDocument], GroupSpec | None]
 """A function that returns a group's rendered spec, or None if it is empty. See `GroupSpecCache.spec`."""
 
 
 def render_groups(
-    declarations: Declarations, target: EffectiveTarget, problems: Problems, specs: SpecOf | None = None
+    declarations: Declarations, target: EffectiveTarget, problems: Problems, specs: SpecRenderer | None = None
 ) -> dict[str, ApplicationGroup]:
     """Return the selected groups by name, including disabled ones. Skip empty specs and add errors to `problems`."""
     groups = {}
@@ -76,13 +75,13 @@ def render_groups(
 
 
 def render_group(
-    document: GroupDocument, target: EffectiveTarget, declarations: Declarations, specs: SpecOf | None = None
+    document: GroupDocument, target: EffectiveTarget, declarations: Declarations, specs: SpecRenderer | None = None
 ) -> ApplicationGroup | None:
     """Render a group, or return None if its spec is empty. `specs` can supply a cached spec.
 
     Raises NYL-TEMPLATE-INVALID, NYL-RESOURCE-INVALID, NYL-ARGOCD-PROJECT-UNKNOWN and the errors of `group_source`.
     """
-    spec = specs(document) if specs else _render_spec(document, target.templates)
+    spec = specs(document) if specs else render_spec(document, target.templates)
     if spec is None:
         return None
     value = spec.value
@@ -233,8 +232,7 @@ def _check_literal(document: GroupDocument, spec: GroupSpec, source: Mapping[str
             raise NylError(
                 Code.SOURCE_INPUT,
                 f"{location}: {spec.subject.phrase}: `{field_path(pointer, 'spec')}` must be a literal value, "
-                f"but {text} does not appear "
-                "on this line.",
+                f"but {text} does not appear on this line.",
                 "write the repository, revision and commit without templates, so that `nyl update source-locks` can "
                 "edit the lock",
                 location=location,
@@ -260,10 +258,10 @@ def _check_revision(revision: str, location: Location) -> None:
 
 
 def _source_path(document: GroupDocument, source: Mapping[str, Any], folder: str, location: Location) -> str:
-    """Return `source.path`, or else `applications/<group>`. For a local source, `OWN_FOLDER` changes that default."""
+    """Return `source.path`, or else `applications/<group>`. See `GROUP_FILE_STEM` for another default."""
     if "path" in source:
         return local_path(source["path"], folder, location)
     directory, name = posixpath.split(document.location.file)
-    if posixpath.splitext(name)[0] == OWN_FOLDER and "commit" not in source:
+    if posixpath.splitext(name)[0] == GROUP_FILE_STEM and "commit" not in source:
         return directory
     return local_path(f"applications/{document.name}", folder, location)

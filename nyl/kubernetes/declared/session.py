@@ -20,7 +20,7 @@ from nyl.core.cache import Cache
 from nyl.core.process.cancellation import CancellationToken
 from nyl.git.repository import Repository
 from nyl.kubernetes.declared.declarations import Declarations
-from nyl.kubernetes.expansion.helm import helm_identity
+from nyl.kubernetes.expansion.helm import program_identity
 from nyl.kubernetes.inputs.sources import CarryFiles
 from nyl.kubernetes.sources.artifacts import Artifacts, CachedArtifacts, GitFiles
 from nyl.kubernetes.sources.captured_trees import CapturedTrees, GitTrees
@@ -132,7 +132,7 @@ class RenderSession(Struct, frozen=True, dict=True):
 
     def versions_of(self, tools: Iterable[str]) -> dict[str, str]:
         """Return the output of each tool's `version` command, such as `helm version`, or '' if it is not on PATH."""
-        return {name: helm_identity(self.environ, name, self.known_versions, self.cancellation) for name in tools}
+        return {name: program_identity(self.environ, name, self.known_versions, self.cancellation) for name in tools}
 
     def close(self) -> None:
         """Stop the Git processes that read other repositories. They restart on demand."""

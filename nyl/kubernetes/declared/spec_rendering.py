@@ -1,4 +1,10 @@
-"""Render the spec of an ApplicationGroup."""
+"""Render the spec of an ApplicationGroup, which is a Jinja template, for one DeploymentTarget, and check its schema.
+
+    destinationNamespace: 'shop-{{ target.metadata.name }}'     becomes shop-staging
+    applicationNameTemplate: 'shop-{{ release.name }}'          stays, to be rendered later for each Release
+
+`render_spec` keeps the second field by wrapping its text in `{% raw %}`. `GroupSpecCache` caches the results.
+"""
 
 import json
 import re
@@ -60,45 +66,7 @@ class _CachedSpec(Struct, frozen=True):
     lines: Mapping[str, int]
 
 
-def spec_line(document: GroupDocument, templates: Templates, pointer: str) -> int:
-    """Return the source line of a JSON pointer in the rendered spec."""
-    template = _spec_template(document)
-    return SpecLines(template, templates.render(template), templates).line_of(pointer)
-
-
-class GroupSpecCache:
-    """Caches one target's group specs. Schema validation would otherwise dominate a no-change render."""
-
-    def __init__(self, cache: Cache, target: EffectiveTarget) -> None:
-        format_version = f"{__version__}/2"  # increase the number when `_CachedSpec` changes
-        self._table = CacheTable[_CachedSpec | None](cache, "group-specs", format_version, _CachedSpec | None)
-        self._templates = target.templates
-        self._context = digest_of(target.context)
-
-    def spec(self, document: GroupDocument) -> GroupSpec | None:
-        """Return the result of `_render_spec`. Errors are not cached."""
-        key = digest_of([document.spec, self._context])
-        rows = self._table.get_many([key])
-        if key not in rows:
-            spec = _render_spec(document, self._templates)
-            self._table.put(key, _CachedSpec(spec.value, self._line_offsets(document, spec)) if spec else None)
-            return spec
-        if (cached := rows[key]) is None:
-            return None
-        return GroupSpec(cached.value, _spec_subject(document, partial(self._line, document, cached.lines)))
-
-    @staticmethod
-    def _line_offsets(document: GroupDocument, spec: GroupSpec) -> dict[str, int]:
-        """Return line numbers relative to the spec's start, because specs with the same text share a cache entry."""
-        return {pointer: spec.subject.line_of(pointer) - document.spec_line for pointer in _FIELDS_WITH_CACHED_LINES}
-
-    def _line(self, document: GroupDocument, lines: Mapping[str, int], pointer: str) -> int:
-        if pointer in lines:
-            return document.spec_line + lines[pointer]
-        return spec_line(document, self._templates, pointer)
-
-
-def _render_spec(document: GroupDocument, templates: Templates) -> GroupSpec | None:
+def render_spec(document: GroupDocument, templates: Templates) -> GroupSpec | None:
     """Render a group's spec, or return None if it is empty. Raises NYL-TEMPLATE-INVALID and NYL-RESOURCE-INVALID."""
     template = _spec_template(document)
     rendered = templates.render(template)
@@ -118,6 +86,44 @@ def _render_spec(document: GroupDocument, templates: Templates) -> GroupSpec | N
         inserted_value_problems = templates.problems(template)
         report_problems(inserted_value_problems, template.location(1))
     return GroupSpec(value, subject)
+
+
+def spec_line(document: GroupDocument, templates: Templates, pointer: str) -> int:
+    """Return the source line of a JSON pointer in the rendered spec."""
+    template = _spec_template(document)
+    return SpecLines(template, templates.render(template), templates).line_of(pointer)
+
+
+class GroupSpecCache:
+    """Caches one target's group specs. Schema validation would otherwise dominate a no-change render."""
+
+    def __init__(self, cache: Cache, target: EffectiveTarget) -> None:
+        format_version = f"{__version__}/2"  # increase the number when `_CachedSpec` changes
+        self._table = CacheTable[_CachedSpec | None](cache, "group-specs", format_version, _CachedSpec | None)
+        self._templates = target.templates
+        self._context_digest = digest_of(target.context)
+
+    def spec(self, document: GroupDocument) -> GroupSpec | None:
+        """Return the result of `render_spec`. Errors are not cached."""
+        key = digest_of([document.spec, self._context_digest])
+        entries = self._table.get_many([key])
+        if key not in entries:
+            spec = render_spec(document, self._templates)
+            self._table.put(key, _CachedSpec(spec.value, self._line_offsets(document, spec)) if spec else None)
+            return spec
+        if (cached := entries[key]) is None:
+            return None
+        return GroupSpec(cached.value, _spec_subject(document, partial(self._line, document, cached.lines)))
+
+    @staticmethod
+    def _line_offsets(document: GroupDocument, spec: GroupSpec) -> dict[str, int]:
+        """Return line numbers relative to the spec's start, because specs with the same text share a cache entry."""
+        return {pointer: spec.subject.line_of(pointer) - document.spec_line for pointer in _FIELDS_WITH_CACHED_LINES}
+
+    def _line(self, document: GroupDocument, lines: Mapping[str, int], pointer: str) -> int:
+        if pointer in lines:
+            return document.spec_line + lines[pointer]
+        return spec_line(document, self._templates, pointer)
 
 
 def _spec_template(document: GroupDocument) -> TemplateText:

@@ -1,14 +1,10 @@
-"""Resolve a DeploymentTarget's references, and find targets that could interfere with each other.
+"""Choose a DeploymentTarget, resolve its references, and check that it has its published directory to itself.
 
 A DeploymentTarget, or *target*, renders Releases for one Cluster and publishes the manifests to a directory on a Git
-branch, from which Argo CD syncs them. This module answers three questions:
+branch, from which Argo CD syncs them. For `--target staging`, `select_target` finds the target, its Cluster, its Argo
+CD instance and its values. `overlapping_targets` rejects two that publish to directories such as `apps` and `apps/eu`.
 
-* Which Cluster, Argo CD instance and values does `--target staging` use? See `select_target`.
-* Do two targets deploy to the same real cluster, even through differently named Clusters? See `ClusterRoute`.
-* Do two targets publish to overlapping directories, such as `apps` and `apps/eu`? See `overlapping_targets`.
-
-A target with `is_template` is never published itself. Each preview publishes a copy, whose `copy_of` names the
-original.
+A target with `is_template` is never published. Each preview publishes a copy, whose `copy_of` names the original.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -29,10 +25,11 @@ from nyl.project.templating.templates import Templates
 
 VALUES_PLACE = "`values` of the DeploymentTarget or its Cluster"
 """Where error messages suggest defining a missing template value."""
-NAMES = "`values`, `cluster` and `target`"
+VARIABLE_NAMES = "`values`, `cluster` and `target`"
 """The template variables, as error messages list them."""
 
 _IMPLICIT_NAMESPACE = "argocd"
+"""The namespace and name of Argo CD in a project that declares no ArgoCDInstance."""
 
 
 class EffectiveTarget(Struct, frozen=True, dict=True):
@@ -59,7 +56,7 @@ class EffectiveTarget(Struct, frozen=True, dict=True):
     @cached_property
     def templates(self) -> Templates:
         """The spec renderer for this target."""
-        return Templates(self.context, values=VALUES_PLACE, names=NAMES)
+        return Templates(self.context, values=VALUES_PLACE, names=VARIABLE_NAMES)
 
 
 def select_target(declarations: Declarations, name: str | None) -> EffectiveTarget:
@@ -101,9 +98,9 @@ def effective_target(declarations: Declarations, target: DeploymentTarget) -> Ef
 
 def selected_groups(declarations: Declarations, target: DeploymentTarget) -> tuple[GroupDocument, ...]:
     """Return the ApplicationGroups that a target selects, including disabled ones, sorted by name."""
-    wanted = target.match_labels.items()
+    selector = target.match_labels.items()
     groups = (group for _, group in sorted(declarations.groups.items()))
-    return tuple(group for group in groups if all(group.labels.get(key) == value for key, value in wanted))
+    return tuple(group for group in groups if all(group.labels.get(key) == value for key, value in selector))
 
 
 def _cluster(declarations: Declarations, owner: DeploymentTarget | ArgoCDInstance, name: str, subject: str) -> Cluster:
@@ -133,11 +130,9 @@ def _argocd(declarations: Declarations, target: DeploymentTarget) -> ArgoCDInsta
         fix = "add `argocdRef: {name: …}` to the target"
     else:
         problem = f"refers to unknown ArgoCDInstance {target.argocd}"
-        fix = (
-            suggest(target.argocd, instances, "ArgoCDInstance")
-            if instances
-            else "declare it, or remove `spec.argocdRef`"
-        )
+        fix = "declare it, or remove `spec.argocdRef`"
+        if instances:
+            fix = suggest(target.argocd, instances, "ArgoCDInstance")
     message = f"{target.location}: DeploymentTarget {target.name} {problem}."
     raise NylError(Code.ARGOCD_UNKNOWN, message, fix, location=target.location)
 

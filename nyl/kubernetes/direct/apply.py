@@ -1,7 +1,4 @@
-"""Compare a Release's rendered objects with a cluster, or apply them, for `nyl diff` and `nyl apply`.
-
-Both commands call `LiveCluster.resolve` to read the objects' live state, and create an `Inventory` to find objects that
-were removed from the Release. They then call `diff_objects` or `Applier.apply`.
+"""Apply a Release's rendered objects to a cluster, and run its hooks, for `nyl apply`.
 
 Objects are applied in four *phases*: Namespaces and CRDs, pre-hooks, ordinary objects, and post-hooks. Each phase is
 divided into *waves* by Argo CD's `sync-wave` or Helm's `hook-weight` annotation.
@@ -24,11 +21,11 @@ from nyl.kubernetes.direct.kubectl import (
     task_succeeded,
 )
 from nyl.kubernetes.direct.live_cluster import (
-    _FIELD_MANAGER,
+    FIELD_MANAGER,
     ClusterError,
     ClusterObject,
     LiveCluster,
-    _declared_scopes,
+    declared_scopes,
 )
 from nyl.kubernetes.model.manifests import (
     ObjectIdentity,
@@ -42,6 +39,7 @@ class Applier(Struct, frozen=True):
 
     cluster: LiveCluster
     announce: Callable[[str], None]
+    """Prints a progress message."""
     force_conflicts: bool = False
     hook_timeout: float | None = None
 
@@ -65,7 +63,7 @@ class Applier(Struct, frozen=True):
         """Create a task or an object with `generateName`, and return its identity in the cluster."""
         cluster = self.cluster
         if hook.is_generated:
-            (identity,) = cluster.query(KubectlVerb.CREATE, hook.content, f"--field-manager={_FIELD_MANAGER}")
+            (identity,) = cluster.query(KubectlVerb.CREATE, hook.content, f"--field-manager={FIELD_MANAGER}")
             cluster.output.append(f"{identity} created\n")
             return identity
         if hook.is_kept:
@@ -94,18 +92,18 @@ class Applier(Struct, frozen=True):
 
     def _wait_for_definitions(self, objects: Sequence[ClusterObject]) -> None:
         """Wait until the cluster serves each kind that the Release both defines with a CRD and uses."""
-        needed = _declared_scopes(obj.manifest for obj in objects).keys() & {obj.kind for obj in objects}
+        needed = declared_scopes(obj.manifest for obj in objects).keys() & {obj.kind for obj in objects}
         if needed:
             self._wait(
                 lambda: [f"the CRD of {kind}.{group}" for group, kind in needed - self.cluster.discover()],
                 _CRD_TIMEOUT_SECONDS,
             )
 
-    def _wait(self, pending: Callable[[], Collection[str]], seconds: float) -> None:
-        """Poll until `pending` returns no more names."""
+    def _wait(self, unfinished: Callable[[], Collection[str]], seconds: float) -> None:
+        """Poll until `unfinished` returns no more names."""
         deadline = time.monotonic() + seconds
         for attempt in attempts(time.sleep, None, Backoff()):
-            names = ", ".join(sorted(pending()))
+            names = ", ".join(sorted(unfinished()))
             if not names:
                 return
             if time.monotonic() >= deadline:

@@ -1,4 +1,8 @@
-"""Compare a Release with a cluster."""
+"""Show how applying a Release's rendered objects would change a cluster, for `nyl diff`.
+
+`kubectl diff` needs a server-side dry run. That is impossible for a Deployment whose Namespace does not exist yet, for
+example, so such an object is printed in full, as an added file.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -11,7 +15,7 @@ from nyl.kubernetes.direct.live_cluster import (
     ClusterError,
     ClusterObject,
     LiveCluster,
-    _declared_scopes,
+    declared_scopes,
 )
 from nyl.kubernetes.model.manifests import (
     ObjectIdentity,
@@ -23,19 +27,16 @@ _OUTDATED_CRD_ERRORS = ("no matches for kind", "failed to create typed patch obj
 
 
 def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool:
-    """Add the differences to the cluster's output, and return whether there are any. Raises ClusterError.
-
-    `kubectl diff` needs a server-side dry run. An object for which that is impossible is printed in full instead.
-    """
+    """Add the differences to the cluster's output, and return whether there are any. Raises ClusterError."""
     missing_namespaces = _missing_namespaces(cluster, objects)
-    crd_kinds = _declared_scopes(obj.manifest for obj in objects)
+    crd_kinds = declared_scopes(obj.manifest for obj in objects)
     definitions_differ = _diff(cluster, [obj for obj in objects if obj.schedule.phase is Phase.DEFINITIONS])
     differs = definitions_differ
     ordinary = []
     may_need_new_crd = []
     for obj in objects:
         if obj.schedule.phase is Phase.DEFINITIONS or obj.is_kept:
-            continue
+            continue  # Namespaces and CRDs were compared above, and an existing install hook is not applied again.
         lacks_crd = obj.kind in crd_kinds and not cluster.serves(obj.kind)
         if obj.is_generated:
             cluster.output.append(_as_added_file(obj, "created by every apply"))
@@ -43,7 +44,7 @@ def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool
             cluster.output.append(_as_added_file(obj, "new"))
             differs = True
         elif obj.live and obj.schedule.reruns:
-            # An apply deletes this task first, so a change to an immutable field is not an error.
+            # An apply deletes this hook first, so a change to an immutable field is not an error.
             differs |= _diff(cluster, [obj], _IMMUTABLE_ERRORS, "replaced")
         elif obj.kind in crd_kinds and definitions_differ:
             # The dry run uses the installed CRD, which may reject an object that the Release's CRD accepts.

@@ -1,4 +1,8 @@
-"""Read and write objects in a cluster."""
+"""Read and write a cluster's objects with kubectl, for `nyl diff` and `nyl apply`.
+
+Both commands first call `LiveCluster.resolve`, which pairs each rendered object with its live version in a
+`ClusterObject`. They then pass those objects to `submit`, which runs a server-side `kubectl diff` or `kubectl apply`.
+"""
 
 import dataclasses
 import json
@@ -29,8 +33,8 @@ from nyl.kubernetes.model.manifests import (
 )
 from nyl.kubernetes.model.yaml_reading import read_manifests
 
-_FIELD_MANAGER = "nyl"
-_RENDERED = Location("the rendered Release")
+FIELD_MANAGER = "nyl"
+_RENDERED_LOCATION = Location("the rendered Release")
 
 
 class ClusterError(TracedError):
@@ -44,6 +48,7 @@ class ClusterObject(Struct, frozen=True):
     manifest: Manifest
     content: bytes
     schedule: Schedule
+    """When the object is applied, and whether it is a *task*: a hook that runs to completion, such as a Job."""
     live: Mapping[str, Any] | None = None
     """The object in the cluster, or None if it does not exist."""
 
@@ -70,9 +75,9 @@ class ClusterObject(Struct, frozen=True):
         """
         entries = self.live["metadata"].get("managedFields", ()) if self.live else ()
         managers = {entry.get("manager") for entry in entries}
-        if _FIELD_MANAGER not in managers and managers & {"kubectl", "kubectl-client-side-apply"}:
+        if FIELD_MANAGER not in managers and managers & {"kubectl", "kubectl-client-side-apply"}:
             return "kubectl"
-        return _FIELD_MANAGER
+        return FIELD_MANAGER
 
 
 class LiveCluster:
@@ -112,7 +117,7 @@ class LiveCluster:
         """Read the objects' live state. Namespaced objects that do not set a namespace are put in `namespace`."""
         self.discover()
         manifests = [_parse(obj.content) for obj in objects]
-        scopes = self._scopes | _declared_scopes(manifests)
+        scopes = self._scopes | declared_scopes(manifests)
         placed = []
         for obj, manifest in zip(objects, manifests, strict=True):
             is_cluster_scoped = scopes.get(kind_of(manifest.value)) is KindScope.CLUSTER
@@ -140,7 +145,7 @@ class LiveCluster:
         try:
             document = json.loads(text)
             values = document["items"] if document["kind"] == "List" else [document]
-            return {Manifest(value, (), _RENDERED).identity: value for value in values}
+            return {Manifest(value, (), _RENDERED_LOCATION).identity: value for value in values}
         except (ValueError, KeyError, TypeError):
             raise ClusterError(f"cannot parse the output of `kubectl {verb}`") from None
 
@@ -163,11 +168,11 @@ class LiveCluster:
 
 
 def _parse(content: bytes) -> Manifest:
-    (parsed,) = read_manifests(content.decode(), _RENDERED.file)
-    return Manifest(parsed.value, (), _RENDERED)
+    (parsed,) = read_manifests(content.decode(), _RENDERED_LOCATION.file)
+    return Manifest(parsed.value, (), _RENDERED_LOCATION)
 
 
-def _declared_scopes(manifests: Iterable[Manifest]) -> dict[KindName, KindScope]:
+def declared_scopes(manifests: Iterable[Manifest]) -> dict[KindName, KindScope]:
     """Return the kinds that the CustomResourceDefinitions among the manifests declare."""
     return dict(filter(None, map(declared_scope, manifests)))
 

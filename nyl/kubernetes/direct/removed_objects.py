@@ -1,4 +1,8 @@
-"""Find the objects that were removed from a Release."""
+"""Report the objects that were removed from a Release, but still exist in the cluster.
+
+`nyl apply` lists the objects of the Release `web` in the ConfigMap `nyl-inventory.web`, and later runs compare that
+list with the Release. The list is only used for this report, so failures to read or write it are warnings.
+"""
 
 import json
 from collections.abc import Sequence
@@ -9,7 +13,7 @@ from nyl.kubernetes.direct.kubectl import (
     KubectlVerb,
 )
 from nyl.kubernetes.direct.live_cluster import (
-    _FIELD_MANAGER,
+    FIELD_MANAGER,
     ClusterError,
     ClusterObject,
     LiveCluster,
@@ -20,10 +24,7 @@ from nyl.kubernetes.model.manifests import (
 
 
 class Inventory:
-    """A ConfigMap that lists a Release's applied objects, so that nyl can report those later removed from the Release.
-
-    The list is only used for that report, so failures to read or write it are warnings.
-    """
+    """The ConfigMap of one Release. The constructor reads it, and `save` updates it after an apply."""
 
     def __init__(self, cluster: LiveCluster, release: str, namespace: str, objects: Sequence[ClusterObject]) -> None:
         self._cluster = cluster
@@ -50,7 +51,7 @@ class Inventory:
             "metadata": {"name": self._identity.name, "namespace": self._identity.namespace},
             "data": {"objects": msgspec.json.encode(sorted(objects)).decode()},
         }
-        options = (f"--field-manager={_FIELD_MANAGER}", "--force-conflicts")
+        options = (f"--field-manager={FIELD_MANAGER}", "--force-conflicts")
         if failure := self._cluster.kubectl.run(KubectlVerb.APPLY, json.dumps(document).encode(), *options).failure:
             self._warn(failure)
 

@@ -1,4 +1,8 @@
-"""Parse references to Helm charts."""
+"""Parse a reference to a Helm chart, and check that a remote one is pinned to a single version.
+
+`chart_reference` takes the `repository`, `name` and `version` of a HelmChart document. `component_reference` takes the
+same parts as one string, such as `https://charts.example.com#web@1.2.3`, from the `kind` of a Component document.
+"""
 
 import re
 from enum import StrEnum
@@ -65,7 +69,7 @@ class ChartReference(Struct, frozen=True):
 def chart_reference(
     repository: str | None, name: str | None, version: str | None, location: Location | None = None
 ) -> ChartReference:
-    """Parse `spec.chart`. Raises NYL-CHART-REFERENCE, and NYL-CHART-UNPINNED for an inexact remote version."""
+    """Parse a chart's parts. Raises NYL-CHART-REFERENCE, and NYL-CHART-UNPINNED for an inexact remote version."""
     if repository is None or repository.startswith(_LOCAL_PREFIXES) or repository == ".":
         return _parse_local(repository, name, version, location)
     base = _check_url(repository, location)
@@ -144,37 +148,13 @@ def _parse_local(
     return ChartReference(ChartOrigin.SEARCHED, path)
 
 
-def _malformed(message: str, fix: str, location: Location | None) -> NylError:
-    where = f"{location}: " if location else ""
-    return NylError(Code.CHART_REFERENCE, f"{where}{message}.", fix, location=location)
-
-
-def _check_url(url: str, location: Location | None) -> str:
-    redacted = without_credentials(url)
-    if any(ord(char) <= 32 or ord(char) == 127 for char in url):
-        raise _malformed(
-            f"the chart repository URL {redacted!r} contains whitespace", "remove the whitespace", location
-        )
-    if redacted != url and not url.startswith(("git+ssh://", "git+git@")):
-        raise NylError(
-            Code.URL_REFUSED,
-            f"{f'{location}: ' if location else ''}the chart repository URL {redacted} contains credentials.",
-            "remove them and use `helm repo add`, `helm registry login` or a Git credential helper",
-            location=location,
-        )
-    return url
-
-
 def _parse_git(url: str, name: str, version: str, location: Location | None) -> ChartReference:
     from nyl.git.refs import check_ref_name, check_url
 
     reference = ChartReference(ChartOrigin.GIT, url, "" if name == "." else name.strip("/"), version)
     if _CONTROL_CHARACTER.search(name) or any(part in ("..", ".git") for part in reference.name.split("/")):
-        raise _malformed(
-            f"{name!r} is not a valid directory in a Git repository",
-            "use a path relative to the repository root",
-            location,
-        )
+        message = f"{name!r} is not a valid directory in a Git repository"
+        raise _malformed(message, "use a path relative to the repository root", location)
     if not version:
         raise _unpinned(reference, "has no version", "specify a tag or a full commit ID", location)
     try:
@@ -185,9 +165,16 @@ def _parse_git(url: str, name: str, version: str, location: Location | None) -> 
     return reference
 
 
-def _unpinned(reference: ChartReference, reason: str, fix: str, location: Location | None) -> NylError:
-    where = f"{location}: " if location else ""
-    return NylError(Code.CHART_UNPINNED, f"{where}the chart {reference} {reason}.", fix, location=location)
+def _check_url(url: str, location: Location | None) -> str:
+    redacted = without_credentials(url)
+    if any(ord(char) <= 32 or ord(char) == 127 for char in url):
+        message = f"the chart repository URL {redacted!r} contains whitespace"
+        raise _malformed(message, "remove the whitespace", location)
+    if redacted != url and not url.startswith(("git+ssh://", "git+git@")):
+        message = f"{_prefix(location)}the chart repository URL {redacted} contains credentials."
+        fix = "remove them and use `helm repo add`, `helm registry login` or a Git credential helper"
+        raise NylError(Code.URL_REFUSED, message, fix, location=location)
+    return url
 
 
 def _check_pinned(reference: ChartReference, location: Location | None) -> ChartReference:
@@ -200,3 +187,15 @@ def _check_pinned(reference: ChartReference, location: Location | None) -> Chart
         reason = f"has version {reference.version!r}, which is not an exact version"
         raise _unpinned(reference, reason, "specify an exact version such as `1.2.3`", location)
     return reference
+
+
+def _malformed(message: str, fix: str, location: Location | None) -> NylError:
+    return NylError(Code.CHART_REFERENCE, f"{_prefix(location)}{message}.", fix, location=location)
+
+
+def _unpinned(reference: ChartReference, reason: str, fix: str, location: Location | None) -> NylError:
+    return NylError(Code.CHART_UNPINNED, f"{_prefix(location)}the chart {reference} {reason}.", fix, location=location)
+
+
+def _prefix(location: Location | None) -> str:
+    return f"{location}: " if location else ""

@@ -1,12 +1,9 @@
-"""Run Helm and Kustomize, and parse manifests from their output or from remote files.
+"""Run Helm or Kustomize in a private directory, and find out its version.
 
-For example, a HelmChart document named `web` is rendered in two steps:
+    helm.online(["pull", …])       # with the user's credentials, proxies and certificates
+    helm.offline(["template", …])  # without them or the network, so that every machine renders the same
 
-    answer = helm.offline(["template", …])  # isolated from the user's configuration and the network
-    objects = helm_manifests(answer.stdout, template=document, title="HelmChart web")
-
-`template` is the document that requested the objects, and each object inherits its location and provenance. `title` is
-its name in messages. Kustomize takes the same steps, with its own subclass of `Program`.
+`Program` implements both calls. `Helm` here and `Kustomize` in `kustomize.py` supply the executable's name.
 """
 
 import hashlib
@@ -41,7 +38,7 @@ _VERSION_NUMBER = re.compile(r"v?\d+\.\d+[\w.+-]*")
 _versions_lock = threading.Lock()
 
 
-class HelmAnswer(Struct, frozen=True):
+class ProgramOutput(Struct, frozen=True):
     """The output and error message of Helm or Kustomize. `failure` is '' on success."""
 
     stdout: bytes
@@ -80,32 +77,29 @@ class Program:
 
     @property
     def identity(self) -> str:
-        """The program's version. See `helm_identity`."""
-        return helm_identity(self._environ, self.name, self._known_versions, self._cancellation)
+        """The program's version. See `program_identity`."""
+        return program_identity(self._environ, self.name, self._known_versions, self._cancellation)
 
-    def offline(self, arguments: Sequence[str], directory: Path | None = None) -> HelmAnswer:
+    def offline(self, arguments: Sequence[str], directory: Path | None = None) -> ProgramOutput:
         """Run without the user's configuration or network access, in `directory` if given."""
         home = str(self._scratch / "home")
         proxy = f"http://{_UNREACHABLE_PROXY}"
         proxies = dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"), proxy)
-        return self._run(
-            arguments,
-            {
-                "PATH": self._environ["PATH"],
-                "HOME": home,
-                "HELM_CONFIG_HOME": f"{home}/config",
-                "LC_ALL": "C",
-                "TZ": "UTC",
-                "KUBECONFIG": os.devnull,
-                "GIT_ALLOW_PROTOCOL": "none",
-                **_GO_GC,
-                **self._storage_variables(),
-                **proxies,
-            },
-            directory,
-        )
+        variables = {
+            "PATH": self._environ["PATH"],
+            "HOME": home,
+            "HELM_CONFIG_HOME": f"{home}/config",
+            "LC_ALL": "C",
+            "TZ": "UTC",
+            "KUBECONFIG": os.devnull,
+            "GIT_ALLOW_PROTOCOL": "none",
+            **_GO_GC,
+            **self._storage_variables(),
+            **proxies,
+        }
+        return self._run(arguments, variables, directory)
 
-    def online(self, arguments: Sequence[str], variables: Mapping[str, str] | None = None) -> HelmAnswer:
+    def online(self, arguments: Sequence[str], variables: Mapping[str, str] | None = None) -> ProgramOutput:
         """Run with the user's credentials, proxies and certificates, and additional `variables`."""
         overrides = {"LC_ALL": "C", "KUBECONFIG": os.devnull, **self._storage_variables(), **(variables or {})}
         return self._run(arguments, {**self._environ, **overrides})
@@ -114,10 +108,12 @@ class Program:
         home = self._scratch / "home"
         return {"HELM_CACHE_HOME": str(home / "cache"), "HELM_DATA_HOME": str(home / "data")}
 
-    def _run(self, arguments: Sequence[str], variables: Mapping[str, str], directory: Path | None = None) -> HelmAnswer:
+    def _run(
+        self, arguments: Sequence[str], variables: Mapping[str, str], directory: Path | None = None
+    ) -> ProgramOutput:
         errors = bytearray()
 
-        def keep(data: bytes) -> None:
+        def collect_stderr(data: bytes) -> None:
             if len(errors) < _MAX_STDERR:
                 errors.extend(data)
 
@@ -126,7 +122,7 @@ class Program:
             argv=(self.name, *arguments),
             cwd=directory or self._scratch,
             variables=variables,
-            public=keep,
+            public=collect_stderr,
             cancellation=self._cancellation,
             deadline=time.monotonic() + _TIMEOUT,
             capture_stdout=True,
@@ -135,7 +131,7 @@ class Program:
         if result.exit_code and is_asdf_shim(self.name, self._environ["PATH"]):
             # Without the user's HOME, the shim's own error is misleading.
             result = replace(result, start_error="asdf selects no installed version in this directory")
-        return HelmAnswer(result.stdout, _failure_reason(self, result, errors.decode(errors="replace").strip()))
+        return ProgramOutput(result.stdout, _failure_reason(self, result, errors.decode(errors="replace").strip()))
 
 
 class Helm(Program):
@@ -147,7 +143,7 @@ class Helm(Program):
     unavailable = Code.HELM_UNAVAILABLE
 
 
-def helm_identity(
+def program_identity(
     environ: Mapping[str, str],
     program: str = "helm",
     known: dict[str, str] | None = None,
@@ -166,7 +162,7 @@ def helm_identity(
 
 
 def version_number(identity: str) -> str:
-    """Return the version in a result of `helm_identity`, such as `v3.19.0`, or '' if the program reported none."""
+    """Return the version in a result of `program_identity`, such as `v3.19.0`, or '' if the program reported none."""
     found = _VERSION_NUMBER.search(identity)
     return found[0] if found else ""
 
@@ -179,9 +175,9 @@ def _query_version(environ: Mapping[str, str], name: str, cancellation: Cancella
     with suppress(NylError, OSError), tempfile.TemporaryDirectory(prefix="nyl-version-") as scratch:
         program = Helm({**environ, "PATH": path}, Path(scratch), cancellation)
         program.name = name  # `name` selects the executable, so this instance can also run `kustomize version`.
-        answer = program.offline(["version"])
-        version = answer.stdout.decode(errors="replace")
-        if not answer.failure and version_number(version):
+        output = program.offline(["version"])
+        version = output.stdout.decode(errors="replace")
+        if not output.failure and version_number(version):
             return version
     return _file_fingerprint(executable)  # A development build reports no version, so only its file can identify it.
 
@@ -198,9 +194,8 @@ def _file_fingerprint(executable: str) -> str:
 def _failure_reason(program: Program, result: ToolResult, errors: str) -> str:
     """Return why the program failed, or '' if it succeeded. Raises NylError if it was cancelled or did not start."""
     if result.cancelled:
-        raise NylError(
-            Code.RUN_CANCELLED, f"The command was cancelled while {program.name} was running.", "run the command again"
-        )
+        message = f"The command was cancelled while {program.name} was running."
+        raise NylError(Code.RUN_CANCELLED, message, "run the command again")
     if result.start_error is not None:
         raise NylError(
             program.unavailable,

@@ -1,11 +1,10 @@
-"""Build kustomizations, and apply a document's patches, labels and annotations to the objects that it expands to.
+"""Build a kustomization without giving Kustomize access to the network or to the machine's files.
 
-A Kustomize document with `spec.path: overlays/prod` is built in two steps, so that `kustomize build` can run offline:
+A Kustomize document with `spec.path: overlays/prod` is built in two steps:
 
-1. `KustomizeInput.add` collects the overlay, its bases and its remote resources in memory.
+1. `KustomizeInput.add` collects the overlay and its bases in memory. It downloads each remote resource, and replaces
+   its URL with the path of the copy.
 2. `Kustomize.build` writes them to a temporary directory and builds it. The output is cached unless it includes charts.
-
-`apply_patches` and `inherit_metadata` then adjust the objects. They also serve other documents, such as HelmCharts.
 """
 
 import hashlib
@@ -46,11 +45,19 @@ from nyl.project.files.paths import local_path
 from nyl.project.files.trees import WholeTree
 
 _REMOTE_FILE = re.compile(r"https://[^?]+\.(ya?ml|json)(\?.*)?")
-_HOST = re.compile(r"([a-z]+://[^/]*/|[^:]*:|)(.*)", re.DOTALL)
+_HOST_AND_PATH = re.compile(r"([a-z]+://[^/]*/|[^:]*:|)(.*)", re.DOTALL)
 """Splits a Git URL after its host: `https://example.com/` or `git@example.com:`, and the path."""
-_REPOSITORY = re.compile(r"(.*_git/[^/]+|.*?(?=//)|.*?\.git(?=/|$)|[^/]*/?[^/]*)/*(.*)", re.DOTALL)
-"""Splits `org/repo//deploy` into repository and directory. As in Kustomize, the repository is the first match of:
-up to the segment after `_git/`, up to `//`, up to `.git`, or the first two segments."""
+_REPOSITORY_AND_DIRECTORY = re.compile(
+    r"""
+    ( .*_git/[^/]+      # org/_git/repo/deploy
+    | .*?(?=//)         # org/team/repo//deploy
+    | .*?\.git(?=/|$)   # org/team/repo.git/deploy
+    | [^/]*/?[^/]*      # org/repo/deploy
+    ) /* (.*)
+    """,
+    re.DOTALL | re.VERBOSE,
+)
+"""Splits a Git URL's path as Kustomize does. The directory in each example is `deploy`."""
 
 
 class Kustomize(Program):
@@ -204,8 +211,8 @@ def git_reference(url: str) -> ChartReference:
     if not ref:
         message = f"the remote kustomization {without_credentials(address)} is not pinned."
         raise NylError(Code.KUSTOMIZE_FAILED, message, "append `?ref=` and a tag or full commit ID")
-    host, path = _HOST.findall(re.sub(r"^github\.com[/:]", "https://github.com/", address))[0]
-    repository, directory = _REPOSITORY.findall(path)[0]
+    host, path = _HOST_AND_PATH.findall(re.sub(r"^github\.com[/:]", "https://github.com/", address))[0]
+    repository, directory = _REPOSITORY_AND_DIRECTORY.findall(path)[0]
     return chart_reference(f"git+{host}{repository}", directory, ref)
 
 

@@ -20,7 +20,7 @@ from pathlib import Path
 from nyl.core.structs import replace
 from nyl.kubernetes.expansion.chart_references import ChartReference, chart_reference
 from nyl.kubernetes.expansion.chart_rendering import ChartCall, ValueFile
-from nyl.kubernetes.expansion.helm import HelmAnswer
+from nyl.kubernetes.expansion.helm import ProgramOutput
 from nyl.kubernetes.expansion.local_charts import ChartContent
 
 HELM_OPTIONS = ("--enable-helm", "--helm-command", "/bin/sh")
@@ -77,7 +77,7 @@ class KustomizeCharts:
         self.variants: list[bytes] = []
         """Kustomize's outputs when it is built with the charts' later outputs."""
 
-    def build(self, run: Callable[[], HelmAnswer], folder: Path, root: Path) -> HelmAnswer:
+    def build(self, run: Callable[[], ProgramOutput], folder: Path, root: Path) -> ProgramOutput:
         """Repeat `run` until Kustomize requests no more charts. `run` builds the files in `root`, working in `folder`.
 
         Raises ValueError for an unsupported request, OSError, and the errors of pulling and rendering.
@@ -102,7 +102,7 @@ class KustomizeCharts:
             self.variants.append(self._run(run, folder, variant).stdout or result.stdout)
         return result
 
-    def _run(self, run: Callable[[], HelmAnswer], folder: Path, variant: int) -> HelmAnswer:
+    def _run(self, run: Callable[[], ProgramOutput], folder: Path, variant: int) -> ProgramOutput:
         """Build with output number `variant` of each chart, or with the last output of a chart that has fewer."""
         (folder / "next-call").write_text("0\n", "utf-8")
         for index, (_, outputs) in enumerate(self.renders):

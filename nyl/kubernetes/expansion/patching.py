@@ -1,4 +1,10 @@
-"""Apply a document's patches to the objects that it expands to."""
+"""Apply the patches, labels and annotations of a document, such as a HelmChart, to the objects that it produces.
+
+    patches: [{target: {kind: Deployment, name: web-.*}, patch: {spec: {replicas: 3}}}]
+
+nyl selects the objects by the regular expressions in `target`, and handles `$patch: delete`. Kustomize applies any
+other patch. The helpers raise ValueError with a reason, which `apply_patches` reports with the patch's position.
+"""
 
 import json
 import re
@@ -14,19 +20,8 @@ from nyl.kubernetes.expansion.kustomize import Kustomize
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.yaml_reading import read_manifests, read_values
 
-_PLACEHOLDER = "nyl-unnamed-"
+_TEMPORARY_NAME = "nyl-unnamed-"
 """Starts the temporary name of an object that has none, because Kustomize requires names."""
-
-
-def inherit_metadata(manifest: Manifest, parent: Manifest) -> Manifest:
-    """Add the parent's labels and annotations. The object's own entries take precedence."""
-    for key in ("labels", "annotations"):
-        metadata = manifest.value.get("metadata") or {}
-        inherited = parent.value["metadata"].get(key)
-        own = metadata.get(key) or {}
-        if inherited and isinstance(own, dict):
-            manifest = replace(manifest, value={**manifest.value, "metadata": {**metadata, key: inherited | own}})
-    return manifest
 
 
 def apply_patches(
@@ -46,7 +41,7 @@ def apply_patches(
                 for index in matched:
                     del objects[index]
                 continue
-            values = _patch([objects[index].value for index in matched], patch, kustomize)
+            values = _patch_with_kustomize([objects[index].value for index in matched], patch, kustomize)
         except ValueError as error:
             fix = "correct its `target` or `patch`; run `nyl render` without it to see the objects"
             raise NylError(Code.PATCH_FAILED, f"cannot apply `{field}`: {str(error).rstrip('.')}.", fix) from None
@@ -56,11 +51,15 @@ def apply_patches(
     return list(objects.values())
 
 
-def _names_of_kind(manifests: Iterable[Manifest], kind: str, namespace: str) -> str:
-    similar = (
-        item.value.get("metadata") or {} for item in manifests if _matches(item.value, {"kind": kind}, namespace)
-    )
-    return enumerated(metadata["name"] for metadata in similar if "name" in metadata)
+def inherit_metadata(manifest: Manifest, parent: Manifest) -> Manifest:
+    """Add the parent's labels and annotations. The object's own entries take precedence."""
+    for key in ("labels", "annotations"):
+        metadata = manifest.value.get("metadata") or {}
+        inherited = parent.value["metadata"].get(key)
+        own = metadata.get(key) or {}
+        if inherited and isinstance(own, dict):
+            manifest = replace(manifest, value={**manifest.value, "metadata": {**metadata, key: inherited | own}})
+    return manifest
 
 
 def _parse_patch(patch: Any, field: str) -> Any:
@@ -89,7 +88,16 @@ def _matches(value: Mapping[str, Any], target: Mapping[str, str], namespace: str
         raise ValueError(f"{error.pattern!r} is not a valid regular expression: {error}") from None
 
 
-def _patch(values: Sequence[Mapping[str, Any]], patch: Any, kustomize: Kustomize) -> list[dict[str, Any]]:
+def _names_of_kind(manifests: Iterable[Manifest], kind: str, namespace: str) -> str:
+    similar = (
+        item.value.get("metadata") or {} for item in manifests if _matches(item.value, {"kind": kind}, namespace)
+    )
+    return enumerated(metadata["name"] for metadata in similar if "name" in metadata)
+
+
+def _patch_with_kustomize(
+    values: Sequence[Mapping[str, Any]], patch: Any, kustomize: Kustomize
+) -> list[dict[str, Any]]:
     """Apply a strategic merge patch (a mapping) or a JSON patch (a list) to all `values`, keeping their order."""
     # Kustomize rejects duplicates, so identical objects are patched once and share the result.
     keys = [json.dumps(value, sort_keys=True) for value in values]
@@ -113,7 +121,7 @@ def _patch(values: Sequence[Mapping[str, Any]], patch: Any, kustomize: Kustomize
     if len(results) != len(distinct):
         raise ValueError("kustomize removed an object; use `$patch: delete` for that")
     for result in results:
-        if result["metadata"]["name"].startswith(_PLACEHOLDER):
+        if result["metadata"]["name"].startswith(_TEMPORARY_NAME):
             del result["metadata"]["name"]
     patched = dict(zip(distinct, results, strict=True))
     return [patched[key] for key in keys]
@@ -123,4 +131,4 @@ def _with_name(value: Mapping[str, Any], index: int) -> dict[str, Any]:
     metadata = value.get("metadata", {})
     if not isinstance(metadata, dict):
         raise ValueError("`metadata` must be a mapping")
-    return {**value, "metadata": {**metadata, "name": metadata.get("name") or f"{_PLACEHOLDER}{index}"}}
+    return {**value, "metadata": {**metadata, "name": metadata.get("name") or f"{_TEMPORARY_NAME}{index}"}}

@@ -1,15 +1,14 @@
-"""Parse the documents that a Release expands, and define the context and result of an expansion.
+"""Parse the documents in a Release that nyl *expands*: it replaces them with the Kubernetes objects that they describe.
 
-To expand a document is to replace it with the Kubernetes objects that it describes. `expandable` parses a document of
-the Release's files (its "bundle") into a request, called a `Use`:
+`expandable` turns such a document into a request, called a `Use`:
 
     HelmChart         ChartUse        renders the chart in `spec.chart`
     Component         ChartUse        renders the chart that its `kind` refers to, with its `spec` as the values
     Kustomize         KustomizeUse    builds the kustomization in `spec.path`
     RemoteManifest    RemoteUse       downloads the file at `spec.url`
 
-A Component is any document with `apiVersion: components.k8s.nyl/v1`. An alias in nyl.toml makes another `apiVersion`
-and `kind` represent a Component.
+A Component is any document with `apiVersion: components.k8s.nyl/v1`, or whose `apiVersion` and `kind` have an alias in
+nyl.toml. `expander.py` carries out the requests in an `ExpansionContext`, and returns an `ExpandedRelease`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -28,11 +27,11 @@ from nyl.kubernetes.model.manifests import Manifest
 from nyl.project.files.trees import WholeTree
 from nyl.project.parsing.values import ValidatedResource, resource_schema, schema_errors
 
-_BUNDLE_API = "k8s.nyl/v1"
+_NYL_API = "k8s.nyl/v1"
 _COMPONENT_API = "components.k8s.nyl/v1"
-_OWN_GROUPS = {api.partition("/")[0]: api for api in (_BUNDLE_API, _COMPONENT_API)}
+_OWN_GROUPS = {api.partition("/")[0]: api for api in (_NYL_API, _COMPONENT_API)}
 """nyl's API groups, each with its supported `apiVersion`. No document of these groups can be sent to a cluster."""
-_BUNDLE_KINDS = ("HelmChart", "Kustomize", "RemoteManifest")
+_EXPANDABLE_KINDS = ("HelmChart", "Kustomize", "RemoteManifest")
 
 
 class ExpansionProject(Struct, frozen=True):
@@ -44,7 +43,7 @@ class ExpansionProject(Struct, frozen=True):
     components_search_paths: tuple[str, ...] = ("components",)
     helm_chart_search_paths: tuple[str, ...] = ("charts",)
     aliases: Mapping[str, str] = {}
-    """`<apiVersion>/<Kind>` -> Component kind."""
+    """The Component kind that each `<apiVersion>/<Kind>` represents."""
 
 
 class ExpansionContext(Struct, frozen=True):
@@ -113,12 +112,6 @@ class KustomizeUse(Struct, frozen=True):
 Use = ChartUse | RemoteUse | KustomizeUse
 
 
-def is_expandable(manifest: Manifest, aliases: Mapping[str, str]) -> bool:
-    """Check whether a document uses one of nyl's API groups or an alias. Unlike `expandable`, it does not parse."""
-    api = manifest.value["apiVersion"]
-    return api.partition("/")[0] in _OWN_GROUPS or bool(aliases and f"{api}/{manifest.value['kind']}" in aliases)
-
-
 def expandable(manifest: Manifest, aliases: Mapping[str, str]) -> Use | None:
     """Parse a document into the request to expand it, or return None for an ordinary object such as a Deployment.
 
@@ -130,30 +123,33 @@ def expandable(manifest: Manifest, aliases: Mapping[str, str]) -> Use | None:
         return None
     alias = aliases.get(f"{api}/{kind}")
     if alias is not None:
-        return _component(manifest, {**manifest.value, "apiVersion": _COMPONENT_API, "kind": alias}, f"{api}/{kind}")
+        as_component = {**manifest.value, "apiVersion": _COMPONENT_API, "kind": alias}
+        return _parse_component(manifest, as_component, f"{api}/{kind}")
     if api == _COMPONENT_API:
-        return _component(manifest, manifest.value, kind)
-    if api != _BUNDLE_API:
+        return _parse_component(manifest, manifest.value, kind)
+    if api != _NYL_API:
         _reject_unsupported_api(manifest, api, kind)
         return None
     if kind == "HelmChart":
-        return _helm_chart(manifest)
+        return _parse_helm_chart(manifest)
     if kind == "Kustomize":
         _check_schema(manifest, manifest.value, kind, kind)
         spec = manifest.value["spec"]
         return KustomizeUse(f"{kind} {manifest.identity.name}", spec["path"], spec.get("patches", ()))
     if kind == "RemoteManifest":
-        return _remote(manifest)
+        return _parse_remote_manifest(manifest)
     location = manifest.location
-    raise NylError(
-        Code.RESOURCE_INVALID,
-        f"{location}: kind {kind} ({_BUNDLE_API}) is not supported in a Release bundle.",
-        suggest(kind, _BUNDLE_KINDS, "kind"),
-        location=location,
-    )
+    message = f"{location}: kind {kind} ({_NYL_API}) is not supported in a Release bundle."
+    raise NylError(Code.RESOURCE_INVALID, message, suggest(kind, _EXPANDABLE_KINDS, "kind"), location=location)
 
 
-def _component(manifest: Manifest, value: Mapping[str, Any], kind: str) -> ChartUse:
+def is_expandable(manifest: Manifest, aliases: Mapping[str, str]) -> bool:
+    """Check whether a document uses one of nyl's API groups or an alias. Unlike `expandable`, it does not parse."""
+    api = manifest.value["apiVersion"]
+    return api.partition("/")[0] in _OWN_GROUPS or bool(aliases and f"{api}/{manifest.value['kind']}" in aliases)
+
+
+def _parse_component(manifest: Manifest, value: Mapping[str, Any], kind: str) -> ChartUse:
     _check_schema(manifest, value, "Component", f"Component {kind}")
     metadata = value["metadata"]
     reference = component_reference(value["kind"], manifest.location)
@@ -161,32 +157,7 @@ def _component(manifest: Manifest, value: Mapping[str, Any], kind: str) -> Chart
     return ChartUse(title, reference, metadata["name"], metadata.get("namespace"), value.get("spec", {}))
 
 
-def _check_schema(manifest: Manifest, value: Mapping[str, Any], schema: str, title: str) -> None:
-    problems = _validator(schema).problems(value)
-    if not problems:
-        return
-    metadata = value.get("metadata")
-    name = metadata.get("name") if isinstance(metadata, Mapping) else None
-    location = manifest.location
-    subject = ValidatedResource(f"{title} {name}" if name else title, location.file, lambda _: location.line)
-    raise NylErrors(schema_errors(problems, subject))
-
-
-@cache
-def _validator(schema: str) -> Validator:
-    return Validator(resource_schema(schema))
-
-
-def _reject_unsupported_api(manifest: Manifest, api: str, kind: str) -> None:
-    supported = _OWN_GROUPS.get(api.partition("/")[0])
-    if supported is None:
-        return
-    location = manifest.location
-    message = f"{location}: the {kind} document has the unsupported apiVersion {api}."
-    raise NylError(Code.RESOURCE_INVALID, message, f"write `apiVersion: {supported}`", location=location)
-
-
-def _helm_chart(manifest: Manifest) -> ChartUse:
+def _parse_helm_chart(manifest: Manifest) -> ChartUse:
     value = manifest.value
     _check_schema(manifest, value, "HelmChart", "HelmChart")
     metadata = value["metadata"]
@@ -207,21 +178,38 @@ def _helm_chart(manifest: Manifest) -> ChartUse:
     )
 
 
-def _remote(manifest: Manifest) -> RemoteUse:
+def _parse_remote_manifest(manifest: Manifest) -> RemoteUse:
     value = manifest.value
     _check_schema(manifest, value, "RemoteManifest", "RemoteManifest")
     spec = value["spec"]
-    if without_credentials(spec["url"]) != spec["url"]:
-        location = manifest.location
-        message = (
-            f"{location}: RemoteManifest {value['metadata']['name']}: `spec.url` contains credentials, which would be "
-            "published."
-        )
-        raise NylError(
-            Code.URL_REFUSED,
-            message,
-            "remove the credentials, or commit the file to the repository if it is private",
-            location=location,
-        )
     title = f"RemoteManifest {value['metadata']['name']}"
+    if without_credentials(spec["url"]) != spec["url"]:
+        message = f"{manifest.location}: {title}: `spec.url` contains credentials, which would be published."
+        fix = "remove the credentials, or commit the file to the repository if it is private"
+        raise NylError(Code.URL_REFUSED, message, fix, location=manifest.location)
     return RemoteUse(title, spec["url"], spec["digest"].removeprefix("sha256:"), spec.get("patches", ()))
+
+
+def _reject_unsupported_api(manifest: Manifest, api: str, kind: str) -> None:
+    supported = _OWN_GROUPS.get(api.partition("/")[0])
+    if supported is None:
+        return
+    location = manifest.location
+    message = f"{location}: the {kind} document has the unsupported apiVersion {api}."
+    raise NylError(Code.RESOURCE_INVALID, message, f"write `apiVersion: {supported}`", location=location)
+
+
+def _check_schema(manifest: Manifest, value: Mapping[str, Any], schema: str, title: str) -> None:
+    problems = _validator(schema).problems(value)
+    if not problems:
+        return
+    metadata = value.get("metadata")
+    name = metadata.get("name") if isinstance(metadata, Mapping) else None
+    location = manifest.location
+    subject = ValidatedResource(f"{title} {name}" if name else title, location.file, lambda _: location.line)
+    raise NylErrors(schema_errors(problems, subject))
+
+
+@cache
+def _validator(schema: str) -> Validator:
+    return Validator(resource_schema(schema))

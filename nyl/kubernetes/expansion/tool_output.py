@@ -1,4 +1,8 @@
-"""Parse the output of Helm and Kustomize."""
+"""Parse the Kubernetes objects that Helm or Kustomize printed, or that a downloaded file contains.
+
+`requester` is the document that asked for the objects, such as a HelmChart, and `title` is its name in messages, such
+as `HelmChart web`. The objects inherit its location, so that errors point to a file that the user can edit.
+"""
 
 import re
 
@@ -16,33 +20,32 @@ _REPEATED_MARKER = re.compile(r"^(---\n# Source: .*\n)---(?=\s)", re.MULTILINE)
 
 
 def helm_manifests(
-    output: bytes, template: Manifest, title: str, warnings: list[Diagnostic] | None = None
+    output: bytes, requester: Manifest, title: str, warnings: list[Diagnostic] | None = None
 ) -> list[Manifest]:
     """Parse the output of Helm or Kustomize. Raises NYL-YAML-INVALID."""
     text = _REPEATED_MARKER.sub(r"\1", output.decode("utf-8", errors="replace"))
     try:
-        return _parse(text, template, title, warnings)
-    except SopsEncrypted:
+        return _parse(text, requester, title, warnings)
+    except SopsEncrypted:  # This NylError already names its source.
         raise
     except NylError as error:
-        raise _output_error(error, text, template, title) from None
+        raise _output_error(error, text, requester, title) from None
 
 
 def remote_manifests(
-    data: bytes, template: Manifest, title: str, warnings: list[Diagnostic] | None = None
+    data: bytes, requester: Manifest, title: str, warnings: list[Diagnostic] | None = None
 ) -> list[Manifest]:
     """Parse a RemoteManifest's file. Raises NYL-YAML-INVALID with the line in that file."""
+    location = requester.location
     try:
-        return _parse(data.decode("utf-8"), template, title, warnings)
-    except SopsEncrypted:
+        return _parse(data.decode("utf-8"), requester, title, warnings)
+    except SopsEncrypted:  # This NylError already names its source.
         raise
     except NylError as error:
         diagnostic = error.diagnostic
-        location = template.location
         message = f"{location}: the file of {title} is not valid Kubernetes YAML: {diagnostic.message}"
         raise NylError(diagnostic.code, message, "correct the remote file or `spec.url`", location=location) from None
     except UnicodeDecodeError:
-        location = template.location
         message = f"{location}: the file of {title} is not UTF-8."
         raise NylError(Code.YAML_INVALID, message, "save the file as UTF-8", location=location) from None
 

@@ -1,9 +1,16 @@
-"""Find objects that move between targets."""
+"""Recognize objects that move between two DeploymentTargets of one cluster, which are *neighbours*.
+
+Suppose that a commit moves the Deployment `shop/web` from `prod` to `staging`. The two publish their manifests, or
+*trees*, at different times, so Argo CD may delete the Deployment from `prod` after `staging` has taken it over.
+
+When `prod` publishes, `departure_warnings` reports that risk. When `staging` does, `keeps_object` tells the move from
+a conflict. It compares `neighbour.files`, the published tree, with `neighbour.declared`, the next one.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from nyl.core.diagnostics import Diagnostic
-from nyl.kubernetes.declared.cluster_routes import _with_assumption
+from nyl.kubernetes.declared.cluster_routes import with_assumption
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles
 from nyl.kubernetes.publication.neighbours import Neighbour
@@ -18,13 +25,13 @@ def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neig
         new_owners = {}
         for key, found in leaving.items():
             is_namespace = key.defined_namespace is not None
-            if not is_namespace and (owner := _owner_in_neighbour(neighbour, key, found.application)):
+            if not is_namespace and (owner := owner_in_neighbour(neighbour, key, found.application)):
                 new_owners[key] = neighbour.describe(owner)
-        warnings = _warn_about_moves(old, new_owners, new.applications, staying_namespaces)
-        yield from _with_assumption(warnings, neighbour.cluster_assumption)
+        warnings = warn_about_moves(old, new_owners, new.applications, staying_namespaces)
+        yield from with_assumption(warnings, neighbour.cluster_assumption)
 
 
-def _keeps_application(neighbour: Neighbour, application: TreeApplication) -> bool:
+def keeps_application(neighbour: Neighbour, application: TreeApplication) -> bool:
     """Predict whether the neighbour's next publication will still have one of its published Applications."""
     if neighbour.is_ahead:  # It was published from this source commit or a later one, so no removal is pending.
         return True
@@ -35,13 +42,13 @@ def _keeps_application(neighbour: Neighbour, application: TreeApplication) -> bo
     return str(application) in neighbour.declared.application_names
 
 
-def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
+def keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     """Predict whether the neighbour's next publication will still have one of its published objects."""
     if neighbour.is_ahead or key in neighbour.declared.objects:
         return True
     found = neighbour.files.objects[key]
     application = found.application
-    remaining_application = application if _keeps_application(neighbour, application) else None
+    remaining_application = application if keeps_application(neighbour, application) else None
     is_rendered = neighbour.declared.plan is not None and _unrendered_application(neighbour, application) is None
     if is_rendered:  # The declarations are known, and no longer have the object.
         return False
@@ -52,7 +59,7 @@ def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     return manifest is not None and is_lost(manifest, application, remaining_application)
 
 
-def _owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeApplication) -> str | None:
+def owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeApplication) -> str | None:
     """Return the name of the neighbour's Application that has, or will have, an object of our `application`."""
     if key in neighbour.files.objects:
         return str(neighbour.files.objects[key].application)
@@ -78,7 +85,7 @@ def _unrendered_application(neighbour: Neighbour, application: TreeApplication) 
     return None
 
 
-def _warn_about_moves(
+def warn_about_moves(
     files: TreeFiles,
     new_owners: Mapping[ObjectKey, str],
     remaining_applications: Mapping[str, TreeApplication],

@@ -1,19 +1,15 @@
 """Stop two DeploymentTargets ("targets") from deploying the same Argo CD Application or Kubernetes object.
 
 Each target publishes a "tree" of manifests to Git. Targets that share a cluster or an Argo CD are "neighbours". Suppose
-that `staging` is about to publish the Deployment `shop/web`. The result depends on its neighbour `prod`:
+that `staging` is about to publish the Deployment `shop/web`. `checked_update` looks at its neighbour `prod`:
 
-* `prod` declares it, but has not published it. This is a warning: the first target to publish an object keeps it.
-* `prod` has published it and still declares it. This is an error, or a warning if `staging` has published it before.
-* `prod` has published it but no longer declares it. The object is moving, and nyl warns if Argo CD may delete it.
+| Published (`neighbour.files`) | Declared (`neighbour.declared`) | Result |
+| --- | --- | --- |
+| No | Yes | A warning, because the first target to publish an object keeps it |
+| Yes | Yes | An error, or a warning if `staging` has published it before |
+| Yes | No | The object is moving, which is a warning if Argo CD may delete it on the way |
 
-`neighbour.files` is what `prod` has published, and `neighbour.declared` is what it would publish from the current
-source.
-
-Targets may share a Namespace, but one must not delete it while another has objects in it.
-
-The entry points are `checked_update` before a publication, `teardown_errors` before a teardown, `declared_conflicts`
-for `nyl validate`, and `departure_warnings` for a diff.
+`declared_conflicts` compares only the declarations, for `nyl validate`.
 
 Sometimes nyl only assumes that two Clusters are the same, because their kubeconfig contexts have the same name. Every
 message then explains this "assumption". If both targets already deploy the same Application or object, the assumption
@@ -31,32 +27,32 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
-from nyl.kubernetes.declared.cluster_routes import ClusterRoute, SharedContext, _with_assumption
+from nyl.kubernetes.declared.cluster_routes import ClusterRoute, SharedContext, with_assumption
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.publication.neighbour_moves import (
-    _keeps_application,
-    _keeps_object,
-    _owner_in_neighbour,
-    _warn_about_moves,
     departure_warnings,
+    keeps_application,
+    keeps_object,
+    owner_in_neighbour,
+    warn_about_moves,
 )
 from nyl.kubernetes.publication.neighbours import NO_FILES, DeclaredTarget, Neighbour, was_for_another_cluster
 from nyl.kubernetes.publication.publish import update_warnings
 from nyl.kubernetes.publication.shared_deletions import (
-    _KEEP,
-    _ORPHAN,
-    _check_with_namespace_users,
-    _error,
-    _namespace_removal_errors,
+    KEEP_ANNOTATION,
+    ORPHAN_POLICY,
+    as_error,
+    check_with_namespace_users,
+    namespace_removal_errors,
 )
 from nyl.kubernetes.publication.tree_update import TreeUpdate
 
 _KEEP_VOLUMES = (
-    f"; if the group is already deployed, first publish the annotation {_KEEP} on its volumes and "
+    f"; if the group is already deployed, first publish the annotation {KEEP_ANNOTATION} on its volumes and "
     "`namespace.policy: Retain`, because Argo CD deletes what its Releases leave in their old namespace"
 )
 
@@ -80,7 +76,7 @@ class CheckedUpdate(Struct, frozen=True):
     """A planned update, and all warnings about it."""
 
     update: TreeUpdate
-    """The errors about neighbours are stored in `update.losses`, so that `update.check()` raises them."""
+    """Its `losses` are the errors about neighbours, which `update.check()` raises."""
     warnings: Sequence[Diagnostic]
 
 
@@ -106,13 +102,13 @@ def checked_update(
     deployed_objects = comparison.old.objects.keys()
 
     # Two checks depend on the neighbours' use of namespaces: the removal of a Namespace, and the target's own warnings.
-    namespace_problems = _check_with_namespace_users(
-        partial(_namespace_removal_errors, old, new), neighbours, deployed_objects
+    namespace_problems = check_with_namespace_users(
+        partial(namespace_removal_errors, old, new), neighbours, deployed_objects
     )
-    errors = tuple(_error(each) for each in (*namespace_problems, *conflicts) if each.severity is Severity.ERROR)
+    errors = tuple(as_error(each) for each in (*namespace_problems, *conflicts) if each.severity is Severity.ERROR)
 
     find_warnings = partial(update_warnings, tree, published, update, declarations)
-    warnings = _check_with_namespace_users(find_warnings, neighbours, deployed_objects)
+    warnings = check_with_namespace_users(find_warnings, neighbours, deployed_objects)
     warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
     return CheckedUpdate(replace(update, losses=errors), warnings)
 
@@ -138,7 +134,7 @@ class _Comparison(Struct, frozen=True):
             if neighbour.shares_cluster:
                 conflicts = self._shared_objects(neighbour)
                 yield from self._soften_if_doubtful(conflicts, neighbour, neighbour.cluster_assumption)
-                yield from _with_assumption(self._arrival_warnings(neighbour), neighbour.cluster_assumption)
+                yield from with_assumption(self._arrival_warnings(neighbour), neighbour.cluster_assumption)
         yield from departure_warnings(self.old, self.new, self.neighbours)
 
     def _soften_if_doubtful(
@@ -147,14 +143,14 @@ class _Comparison(Struct, frozen=True):
         """Reduce the conflicts to one warning if the targets may be in different clusters and already overlap."""
         if assumption is not None and self._already_overlaps(neighbour):
             conflicts = _first_as_warning(conflicts)
-        return _with_assumption(conflicts, assumption)
+        return with_assumption(conflicts, assumption)
 
     def _conflict(self, neighbour: Neighbour, key: ObjectKey) -> _Conflict | None:
         """Classify an object of the new tree, or return None if there is no conflict to report."""
         is_added = key not in self.old.objects
         if key not in neighbour.files.objects:
             return _Conflict.DECLARED if is_added and key in neighbour.declared.objects else None
-        if not _keeps_object(neighbour, key):
+        if not keeps_object(neighbour, key):
             return None
         return _Conflict.ADDED if is_added else _Conflict.LIVE
 
@@ -162,7 +158,7 @@ class _Comparison(Struct, frozen=True):
         """Check whether both targets have published the same Application or object, and both will keep it."""
         # The same file path means the same Application, because the path consists of its namespace and name.
         for file, application in neighbour.files.applications.items():
-            if file in self.old.paths and file in self.new.paths and _keeps_application(neighbour, application):
+            if file in self.old.paths and file in self.new.paths and keeps_application(neighbour, application):
                 return True
         return any(self._conflict(neighbour, key) is _Conflict.LIVE for key in self._exclusive_objects())
 
@@ -171,24 +167,24 @@ class _Comparison(Struct, frozen=True):
         new_owners = {}
         for key in self._exclusive_objects():
             is_added = key not in self.old.objects
-            if is_added and key in neighbour.files.objects and not _keeps_object(neighbour, key):
+            if is_added and key in neighbour.files.objects and not keeps_object(neighbour, key):
                 new_owners[key] = f"{self.new.objects[key].application} of DeploymentTarget {self.tree.target.name}"
         if not new_owners:
             return
         applications = neighbour.files.applications
-        remaining = {file: each for file, each in applications.items() if _keeps_application(neighbour, each)}
+        remaining = {file: each for file, each in applications.items() if keeps_application(neighbour, each)}
         staying_namespaces = {
             key
             for key, found in neighbour.files.objects.items()
             if found.application.file in remaining and key.defined_namespace
         }
-        yield from _warn_about_moves(neighbour.files, new_owners, remaining, staying_namespaces)
+        yield from warn_about_moves(neighbour.files, new_owners, remaining, staying_namespaces)
 
     def _shared_applications(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         for file, application in self.new.applications.items():
             is_added = file not in self.old.paths
             theirs = neighbour.files.applications.get(file)
-            if theirs is not None and _keeps_application(neighbour, theirs):
+            if theirs is not None and keeps_application(neighbour, theirs):
                 conflict = _Conflict.ADDED if is_added else _Conflict.LIVE
                 yield self._application_conflict(application, neighbour, conflict)
             elif theirs is None and is_added and str(application) in neighbour.declared.application_names:
@@ -202,9 +198,9 @@ class _Comparison(Struct, frozen=True):
         if application.is_catalog:  # The "catalog" is the parent Application that syncs the others, its "children".
             fix = f"set `spec.catalogApplication.name: {name}-catalog` in DeploymentTarget {name}"
         elif conflict is _Conflict.LIVE:
-            fix = f"publish {_ORPHAN} in both targets and wait until Argo CD has synced it, then {fix}"
+            fix = f"publish {ORPHAN_POLICY} in both targets and wait until Argo CD has synced it, then {fix}"
         elif self.old.children:
-            fix += f"; if the group is already deployed, first publish {_ORPHAN}, or Argo CD deletes its volumes"
+            fix += f"; if the group is already deployed, first publish {ORPHAN_POLICY}, or Argo CD deletes its volumes"
         return Diagnostic(
             Code.APPLICATION_TAKEN,
             f"{location}: DeploymentTarget {name} defines Application {application}, which DeploymentTarget "
@@ -224,7 +220,7 @@ class _Comparison(Struct, frozen=True):
                 conflicts.setdefault((found.application, conflict), {})[key] = self.tree.files[found.path]
         name = self.tree.target.name
         for (application, conflict), objects in conflicts.items():
-            other_owner = neighbour.describe(_owner_in_neighbour(neighbour, next(iter(objects)), application))
+            other_owner = neighbour.describe(owner_in_neighbour(neighbour, next(iter(objects)), application))
             fix = self._object_fix(objects, application, conflict)
             if conflict is _Conflict.ADDED:
                 fix += f"; to move the objects instead, remove them from {neighbour.name} and publish that target first"
@@ -235,8 +231,8 @@ class _Comparison(Struct, frozen=True):
         namespace = application.destination_namespace
         if conflict is _Conflict.LIVE:
             return (
-                f"publish the annotation {_KEEP} on these objects and the group's volumes, and `namespace.policy: "
-                "Retain` in the group, in both targets; when Argo CD has synced that change, "
+                f"publish the annotation {KEEP_ANNOTATION} on these objects and the group's volumes, and "
+                "`namespace.policy: Retain` in the group, in both targets; when Argo CD has synced that change, "
                 + _separation_fix(objects, name, namespace, "its ApplicationGroup")
             )
         # The Application is already deployed, so do not suggest another namespace: that would move its other objects.

@@ -1,4 +1,11 @@
-"""Stop a target from deleting what a neighbour uses."""
+"""Stop a DeploymentTarget ("target") from deleting objects that a *neighbour*, another target in its cluster, deploys.
+
+Suppose that `staging` defines the Namespace `shop`, in which `prod` has a Deployment. If `staging` removed the
+Namespace from its *tree*, the manifests that it publishes for Argo CD, Kubernetes would delete that Deployment too.
+
+An update is checked with `namespace_removal_errors`, through `check_with_namespace_users`. `teardown_errors` checks the
+removal of a whole tree, which can also delete Applications and objects that both targets define.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
@@ -7,67 +14,35 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.text import counted, enumerated
 from nyl.kubernetes.catalog.options import SYNC_OPTIONS
-from nyl.kubernetes.declared.cluster_routes import _with_assumption
+from nyl.kubernetes.declared.cluster_routes import with_assumption
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.publication.applications import TreeFiles, is_deleted_with
 from nyl.kubernetes.publication.neighbours import NO_FILES, Neighbour
 from nyl.kubernetes.publication.removals import OtherUsers, namespace_errors
 
-_KEEP = f"`{SYNC_OPTIONS}: Prune=false,Delete=false`"
-_ORPHAN = "`applicationDeletionPolicy: Orphan`"
-
-
-def _namespace_removal_errors(old: TreeFiles, new: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
-    return [error.diagnostic for error in namespace_errors(old, new, users)]
+KEEP_ANNOTATION = f"`{SYNC_OPTIONS}: Prune=false,Delete=false`"
+ORPHAN_POLICY = "`applicationDeletionPolicy: Orphan`"
 
 
 def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterator[NylError]:
     """Yield an error for each part of a tree whose deletion would delete a neighbour's objects."""
     if not neighbours:
         return
-    problems = _check_with_namespace_users(partial(_deleted_namespaces, files), neighbours)
+    problems = check_with_namespace_users(partial(_deleted_namespaces, files), neighbours)
     for neighbour in neighbours:
         if neighbour.shares_argocd:
-            problems += _with_assumption(_deleted_applications(files, neighbour), neighbour.argocd_assumption)
+            problems += with_assumption(_deleted_applications(files, neighbour), neighbour.argocd_assumption)
         if neighbour.shares_cluster:
-            problems += _with_assumption(_deleted_objects(files, neighbour), neighbour.cluster_assumption)
-    yield from map(_error, problems)
+            problems += with_assumption(_deleted_objects(files, neighbour), neighbour.cluster_assumption)
+    yield from map(as_error, problems)
 
 
-def _deleted_namespaces(files: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
-    # Include Namespaces that Argo CD deletes only after a person confirms: the teardown cannot finish without that.
-    return [error.diagnostic for error in namespace_errors(files, NO_FILES, users, is_confirmed=True)]
+def namespace_removal_errors(old: TreeFiles, new: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
+    """Return an error for each Namespace that the `new` tree removes although it is still in use."""
+    return [error.diagnostic for error in namespace_errors(old, new, users)]
 
 
-def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
-    for application in files.children:
-        if application.cascades and application.file in neighbour.files.paths:
-            yield Diagnostic(
-                Code.APPLICATION_TAKEN,
-                f"DeploymentTarget {neighbour.name} also has Application {application}, so deleting it can delete "
-                "that target's objects.",
-                f"publish {_ORPHAN} in its ApplicationGroup, then tear down with --allow-incomplete",
-            )
-
-
-def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
-    shared = (key for key in files.objects if key in neighbour.files.objects and key.defined_namespace is None)
-    owners = {files.objects[key].path: files.objects[key].application for key in shared}
-    lost = [
-        str(manifest.identity)
-        for path, manifest in files.manifests(owners).items()
-        if is_deleted_with(owners[path], manifest) and not manifest.identity.is_generated
-    ]
-    if lost:
-        yield Diagnostic(
-            Code.OBJECT_TAKEN,
-            f"The teardown would delete {counted(len(lost), 'object')} that DeploymentTarget {neighbour.name} also "
-            f"deploys: {enumerated(lost)}.",
-            f"publish the annotation {_KEEP} on these objects, and wait until Argo CD has synced that change",
-        )
-
-
-def _check_with_namespace_users(
+def check_with_namespace_users(
     check: Callable[[OtherUsers], list[Diagnostic]],
     neighbours: Sequence[Neighbour],
     ignored: Collection[ObjectKey] = (),
@@ -102,5 +77,39 @@ def _namespace_users(neighbours: Iterable[Neighbour], ignored: Collection[Object
     return sorted(users)
 
 
-def _error(diagnostic: Diagnostic) -> NylError:
+def _deleted_namespaces(files: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
+    # Include Namespaces that Argo CD deletes only after a person confirms: the teardown cannot finish without that.
+    return [error.diagnostic for error in namespace_errors(files, NO_FILES, users, is_confirmed=True)]
+
+
+def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
+    for application in files.children:
+        if application.cascades and application.file in neighbour.files.paths:
+            yield Diagnostic(
+                Code.APPLICATION_TAKEN,
+                f"DeploymentTarget {neighbour.name} also has Application {application}, so deleting it can delete "
+                "that target's objects.",
+                f"publish {ORPHAN_POLICY} in its ApplicationGroup, then tear down with --allow-incomplete",
+            )
+
+
+def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
+    shared = (key for key in files.objects if key in neighbour.files.objects and key.defined_namespace is None)
+    owners = {files.objects[key].path: files.objects[key].application for key in shared}
+    lost = [
+        str(manifest.identity)
+        for path, manifest in files.manifests(owners).items()
+        if is_deleted_with(owners[path], manifest) and not manifest.identity.is_generated
+    ]
+    if lost:
+        yield Diagnostic(
+            Code.OBJECT_TAKEN,
+            f"The teardown would delete {counted(len(lost), 'object')} that DeploymentTarget {neighbour.name} also "
+            f"deploys: {enumerated(lost)}.",
+            f"publish the annotation {KEEP_ANNOTATION} on these objects, and wait until Argo CD has synced that change",
+        )
+
+
+def as_error(diagnostic: Diagnostic) -> NylError:
+    """Convert a diagnostic to an exception."""
     return NylError(diagnostic.code, diagnostic.message, diagnostic.fix, location=diagnostic.location)

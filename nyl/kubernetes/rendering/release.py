@@ -2,13 +2,10 @@
 
 1. `read_bundle` renders the templates in the Release's own *entry file* and its includes, which form its *bundle*.
 2. `_expand_bundle` replaces documents such as a HelmChart with the objects that they generate.
-3. `_render_files` sets default namespaces with `Placement`, and serializes the objects with `ReleaseFiles`.
+3. `_render_files` sets default namespaces, and serializes the objects.
 
 Only step 2 runs in parallel. If the Release is unchanged since it was published, that step copies its published files
 instead, and step 3 is skipped. Either way, the result is a `FreshRelease`.
-
-A kind's *scope* is whether it is namespaced or cluster-wide. The scopes of custom kinds come from
-CustomResourceDefinitions (CRDs), which may belong to another Release.
 """
 
 from collections import deque
@@ -38,7 +35,7 @@ from nyl.kubernetes.rendering.reuse import PublishedReleases
 _ENTRY_FILES_PER_READ = 100
 _QUEUE_DEPTH = 4
 """Number of queued Releases per Helm worker."""
-_Pending = tuple[ReleaseJob, Bundle, "Future[ExpandedRelease | FreshRelease]"]
+_Queued = tuple[ReleaseJob, Bundle, "Future[ExpandedRelease | FreshRelease]"]
 """A Release whose `_expand_bundle` was submitted to a worker."""
 
 
@@ -50,12 +47,12 @@ def render_releases(
 ) -> Iterator[tuple[ReleaseJob, FreshRelease]]:
     """Yield rendered Releases in any order, then raise all errors together.
 
-    The caller may add each Release's CRDs to `scopes` while it iterates. With `published`, an unchanged Release is
-    copied from the published branch instead of being expanded.
+    `scopes` says which custom kinds are namespaced. The caller may add those of each Release's CRDs while it iterates.
+    With `published`, an unchanged Release is copied from the published branch instead of being expanded.
     """
     problems = Problems()
-    max_pending = session.options.concurrency * _QUEUE_DEPTH
-    pending: deque[_Pending] = deque()
+    max_queued = session.options.concurrency * _QUEUE_DEPTH
+    queue: deque[_Queued] = deque()
     with _open_expander(session) as expander, ThreadPoolExecutor(session.options.concurrency) as pool:
         for job, content in _with_entry_files(jobs):
             _check_cancelled(session.cancellation)
@@ -66,13 +63,13 @@ def render_releases(
                 continue
             if any(is_expandable(manifest, job.project.aliases) for manifest in bundle.manifests):
                 reusable = published if published and published.has(job) else None
-                pending.append((job, bundle, pool.submit(_expand_bundle, job, bundle, expander, reusable)))
+                queue.append((job, bundle, pool.submit(_expand_bundle, job, bundle, expander, reusable)))
             else:
                 yield from _collect_result(job, bundle, ExpandedRelease(bundle.manifests), scopes, problems)
-            while len(pending) > max_pending:
-                yield from _collect_result(*pending.popleft(), scopes, problems)
-        while pending:
-            yield from _collect_result(*pending.popleft(), scopes, problems)
+            while len(queue) > max_queued:
+                yield from _collect_result(*queue.popleft(), scopes, problems)
+        while queue:
+            yield from _collect_result(*queue.popleft(), scopes, problems)
     problems.raise_any()
 
 

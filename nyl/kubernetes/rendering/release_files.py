@@ -1,4 +1,10 @@
-"""Turn a Release's objects into files."""
+"""Turn the Kubernetes objects of one Release into files, such as `deployment.apps/shop/web.yaml`.
+
+`ReleaseFiles.add` has `Placement` set the object's namespace, serializes the object, and rejects duplicates.
+
+Only a namespaced object gets a default namespace, so `Placement` needs each kind's *scope*: namespaced or cluster-wide.
+The scopes of custom kinds come from CustomResourceDefinitions (CRDs), which may belong to another Release.
+"""
 
 import json
 from collections import Counter
@@ -44,7 +50,8 @@ class NamespaceRules(Struct, frozen=True):
     @property
     def namespaces(self) -> tuple[str, ...]:
         """The distinct allowed namespaces."""
-        return tuple(dict.fromkeys((*((self.destination,) if self.destination else ()), *self.additional)))
+        default = (self.destination,) if self.destination else ()
+        return tuple(dict.fromkeys((*default, *self.additional)))
 
 
 @dataclass
@@ -106,10 +113,7 @@ class Placement:
 
 
 class ReleaseFiles:
-    """Turns the expanded objects of one Release into files, one at a time.
-
-    With `marks_large_objects`, an object that is too large for client-side apply gets `ServerSideApply=true`.
-    """
+    """Collects the files. With `marks_large_objects`, objects too large for client-side apply get `ServerSideApply`."""
 
     def __init__(self, placement: Placement, *, marks_large_objects: bool = False) -> None:
         self.files: dict[str, FileFacts] = {}
@@ -185,8 +189,8 @@ def _needs_server_side_apply(manifest: Manifest) -> bool:
     copy = json.dumps(manifest.value, separators=(",", ":"), ensure_ascii=False)
     # Go's JSON encoder writes each of these characters as a six-byte escape, which adds five bytes.
     escapes = 5 * sum(map(copy.count, "<>&"))
-    own = "".join(f"{key}{value}" for key, value in annotations.items())
-    return len(copy.encode()) + escapes + len(own.encode()) > _MAX_CLIENT_SIDE_BYTES
+    other_annotations = "".join(f"{key}{value}" for key, value in annotations.items())
+    return len(copy.encode()) + escapes + len(other_annotations.encode()) > _MAX_CLIENT_SIDE_BYTES
 
 
 def _with_server_side_apply(manifest: Manifest) -> Manifest:
