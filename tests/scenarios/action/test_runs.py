@@ -12,6 +12,7 @@ import pytest
 from tests.scenarios.action.conftest import Runners
 from tests.support.actions.events import merge_group, pull_request, push, schedule
 from tests.support.actions.steps import StepsRun
+from tests.support.worlds import terragrunt
 from tests.support.worlds.world import World
 
 HOSTILE = """
@@ -62,6 +63,17 @@ def test_a_hold_without_pending_work_is_annotated_with_its_reason(world: World, 
     [warning] = step.log.annotations("warning")
     assert (step.code, "held (incident)" in warning.data, "resume" in warning.data) == (2, True, True)
     assert "incident" in step.summary
+
+
+def test_a_warning_that_several_units_share_is_annotated_once(world: World, runner: Runners) -> None:
+    terragrunt.environments(world, "dev")
+    world.write("root.hcl", 'terraform { source = "git::https://example.com/parts.git?ref=main" }')
+    for name in ("api", "web"):
+        terragrunt.declare(world, f"dev/{name}", terragrunt.stack(name))
+    world.commit()
+    step = runner(push(world.git("rev-parse", "HEAD"))).run_action(command="validate").step("run")
+    [warning] = step.log.annotations("warning")
+    assert warning.properties == {"title": "NYL-INPUT-UNTRACKED (dev/api, web)", "file": "root.hcl"}
 
 
 def test_units_are_folded_and_only_their_masks_are_obeyed(world: World, runner: Runners) -> None:
