@@ -5,7 +5,8 @@ also if the server is replaced under the same name. A replacement concerns the r
 may only pass the endpoint on.
 
 Receipts store neither resources nor sensitive outputs, so the driver compares the state before and after an apply.
-That is enough only if the state is still the one that the last receipt left.
+That is enough only if the state is still the one that the last receipt left. That is in doubt after a failure, a
+repair or drift, with --reapply, or if another tool has written the state. The readers then run as after a replacement.
 """
 
 from collections.abc import Iterable

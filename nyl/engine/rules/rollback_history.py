@@ -8,6 +8,9 @@ v2, and `previous_run` returns the run of v1. The search also skips the versions
 
 An environment receives promotions along PromotionPaths. Each run has one `PromotionRecord` per path, and the records
 are numbered by their `sequence`.
+
+Only the last 500 commits of each state branch are searched. If a unit's inputs change with every commit, every merge
+counts as a release. After deployments with --unit, a rollback leaves out the units whose changes were never selected.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Set

@@ -8,6 +8,15 @@ For example, a new CI runner has an empty cache, and would otherwise render ever
    as the result, and computes the digest again. If it differs, the Release is rendered.
 
 If a chart generates another chart, step 2 cannot see the second chart's files, so that Release is always rendered.
+
+The same applies to a remote base's `helmCharts`. Remote charts are always downloaded, to detect one that was replaced
+without a new version. A new runner renders every Release in these cases:
+
+* The run has --reapply, or repairs drift.
+* The DeploymentTarget or Cluster has changed, or someone has edited the index.
+* The tree was published with another version of nyl, Helm or Kustomize, until the tree changes again.
+* The deploy branch cannot be fetched within ten seconds.
+* The command is `render-tree`, `diff-tree`, `publish-tree` or `validate`, which use only the local cache.
 """
 
 import re

@@ -76,8 +76,11 @@ SCHEMA: Mapping[str, Any] = {
             "type": "object",
             "propertyNames": {"pattern": f"^[A-Za-z_][A-Za-z0-9_]*{_END}"},
             "description": "Values for the Dockerfile's `ARG` instructions. Non-string values are passed as JSON. "
-            "`SOURCE_DATE_EPOCH` sets the date of the image and its files. `NYL_BUILD_COMMIT` defaults to the build "
-            "context's commit.",
+            "`NYL_BUILD_COMMIT` defaults to the build context's commit. `SOURCE_DATE_EPOCH` sets the date of the image "
+            "and, except in Docker's classic image store, of its files. Without it, two builds with buildx get "
+            "different digests, and buildah uses the commit's date. If the Dockerfile declares that `ARG`, even with "
+            "a default, set a value here. Otherwise it gets the commit's date, and the steps after `WORKDIR` lose "
+            "their cache.",
         },
         "buildSecrets": {
             "type": "object",
@@ -99,7 +102,8 @@ SCHEMA: Mapping[str, Any] = {
             "type": "boolean",
             "description": "Whether to move a tag regardless of the image that it points to. Otherwise, the unit moves "
             "a tag from its own image, or from another image that nyl built if the unit has set that tag before in "
-            "this environment. Any other existing tag fails the unit. Default: false.",
+            "this environment. Any other existing tag fails the unit before it sets any of these tags. nyl remembers "
+            "the unit's 50 previous tags, so reusing an older one can fail too. Default: false.",
         },
         "builder": {
             "description": "Settings for the image builder.",
