@@ -21,7 +21,7 @@ from nyl.cli.root import root
 from nyl.core.codes import Code
 from nyl.core.exits import Exit
 from nyl.engine.model.stops import Cause
-from nyl.project.parsing.values import bundle_kinds, kubernetes_kinds, resource_kinds, schema_of, settings_schema
+from nyl.project.parsing.kind_schemas import bundle_kinds, kubernetes_kinds, resource_kinds, schema_of, settings_schema
 from nyl.project.resources import UNITS
 from nyl.units.registry import DriverRegistry
 

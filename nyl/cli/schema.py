@@ -14,7 +14,7 @@ def command(kind: str | None) -> int:
     """
     from nyl.core.streams import kept_stdout, write_out
     from nyl.engine.model.results import ReportKind
-    from nyl.project.parsing.values import schema_of
+    from nyl.project.parsing.kind_schemas import schema_of
     from nyl.report.documents import json_text
     from nyl.report.schema_files import report_schema
     from nyl.units.registry import DriverRegistry

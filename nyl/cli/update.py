@@ -78,7 +78,7 @@ def github_command(check_only: bool, force: bool, action: str | None, output: st
     from nyl.cli.shared.invocation import View, run_operation
     from nyl.cli.shared.output import Form
     from nyl.engine.model.results import ReportKind
-    from nyl.project.scaffold.github_workflows import is_action_reference
+    from nyl.project.scaffold.action_reference import is_action_reference
     from nyl.project.scaffold.workflow_check import LOCAL_ACTION
 
     if check_only and force:

@@ -9,7 +9,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.pointers import split
 from nyl.core.schemas import flaws
-from nyl.project.parsing.values import shared_fields
+from nyl.project.parsing.kind_schemas import shared_fields
 from nyl.units.driver import Capability, RecoveryPolicy
 from nyl.units.inputs import Inputs
 

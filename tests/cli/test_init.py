@@ -13,7 +13,8 @@ import yaml
 
 from nyl.cli.init import _text
 from nyl.project.config import load_config
-from nyl.project.scaffold.github_workflows import PlacedWorkflows, action_from_direct_url
+from nyl.project.scaffold.action_reference import action_from_direct_url
+from nyl.project.scaffold.github_workflows import PlacedWorkflows
 from nyl.project.scaffold.initialize import Initialized
 from nyl.report.terminal import formatting_for
 from tests.support.environment import nyl_executable

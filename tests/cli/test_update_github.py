@@ -16,7 +16,7 @@ from nyl.core.clock import SystemClock
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.scaffold import workflow_updates
-from nyl.project.scaffold.workflow_templates import is_unedited, with_header, without_header
+from nyl.project.scaffold.generated_files import is_unedited, with_header, without_header
 from nyl.project.scaffold.workflow_updates import plan_update
 from tests.compatibility.snapshot import FIXTURE
 from tests.support.tools import tool

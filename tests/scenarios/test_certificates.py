@@ -21,7 +21,8 @@ from nyl.github.client import Access, Asked, GitHub
 from nyl.kubernetes.expansion.charts import Downloads
 from nyl.units.images.credentials import Credentials
 from nyl.units.images.spec import ImageRepository
-from nyl.units.images.transport import ConnectionOptions, RegistryUnreachable, Transport, tls_settings
+from nyl.units.images.tls_configuration import tls_settings
+from nyl.units.images.transport import ConnectionOptions, RegistryUnreachable, Transport
 from scripts import system_trust
 from tests.support.servers.certificates import authority_without_key_usage, https_server, server_context
 from tests.support.servers.proxy import PASSWORD, proxy_to

@@ -24,8 +24,9 @@ from nyl.github.settings import RepositoryFacts, SettingsReader, Unread
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import StateLocation
 from nyl.project.scaffold.existing_workflows import GenerationOptions, generation_options
+from nyl.project.scaffold.generated_files import has_header
 from nyl.project.scaffold.workflow_check import github_files
-from nyl.project.scaffold.workflow_templates import PREVIEW_ENVIRONMENT, PREVIEW_WORKFLOW, has_header
+from nyl.project.scaffold.workflow_templates import PREVIEW_ENVIRONMENT, PREVIEW_WORKFLOW
 from nyl.report.terminal import one_line
 
 OPERATION = "github-check"

@@ -26,7 +26,7 @@ from nyl.core.yaml.writer import write
 from nyl.kubernetes.adoption.applications import DeclaredApplicationSource, HelmOptions, NotConvertible, read_mapping
 from nyl.kubernetes.adoption.drafts import Checkout, Draft, ReviewNote, SourceAccess, repository_path
 from nyl.kubernetes.expansion.chart_references import is_exact_version
-from nyl.project.loading.environments import deep_merge
+from nyl.project.loading.group_defaults import deep_merge
 from nyl.project.parsing.envelopes import has_template_tags
 
 _SEGMENT = re.compile(r"((?:[^.\[\]=,\\]|\\.)+)((?:\[\d{1,4}\])*)(?:\.(?=.)|\Z)")

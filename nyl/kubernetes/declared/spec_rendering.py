@@ -24,7 +24,8 @@ from nyl.kubernetes.model.resources import (
     GroupDocument,
 )
 from nyl.project.parsing.envelopes import has_template_tags
-from nyl.project.parsing.values import ValidatedResource, rendered_schema, resource_error, schema_errors
+from nyl.project.parsing.kind_schemas import rendered_schema
+from nyl.project.parsing.values import ValidatedResource, resource_error, schema_errors
 from nyl.project.templating.problems import report_problems
 from nyl.project.templating.specs import SpecLines, parse_spec
 from nyl.project.templating.templates import Templates, TemplateText

@@ -19,7 +19,7 @@ from nyl.core.text import suggest
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.model.resources import ArgoCDInstance, Cluster, DeploymentTarget, GroupDocument
 from nyl.kubernetes.model.tree import fold_path
-from nyl.project.loading.environments import deep_merge
+from nyl.project.loading.group_defaults import deep_merge
 from nyl.project.resources import spellings
 from nyl.project.templating.templates import Templates
 

@@ -25,7 +25,8 @@ from nyl.git.refs import without_credentials
 from nyl.kubernetes.expansion.chart_references import ChartReference, chart_reference, component_reference
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.project.files.trees import WholeTree
-from nyl.project.parsing.values import ValidatedResource, resource_schema, schema_errors
+from nyl.project.parsing.kind_schemas import resource_schema
+from nyl.project.parsing.values import ValidatedResource, schema_errors
 
 _NYL_API = "k8s.nyl/v1"
 _COMPONENT_API = "components.k8s.nyl/v1"

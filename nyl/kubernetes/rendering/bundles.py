@@ -22,15 +22,9 @@ from nyl.kubernetes.model.yaml_reading import read_manifests
 from nyl.kubernetes.rendering.jobs import BundleSource, BundleText, ReleaseTemplates
 from nyl.kubernetes.sources.includes import IncludeGlobs
 from nyl.project.parsing.envelopes import RawDocument, decode, split_documents
+from nyl.project.parsing.kind_schemas import resource_schema
 from nyl.project.parsing.release_texts import is_release
-from nyl.project.parsing.values import (
-    DocumentLines,
-    ValidatedResource,
-    parse_text,
-    resource_error,
-    resource_schema,
-    value_problems,
-)
+from nyl.project.parsing.values import DocumentLines, ValidatedResource, parse_text, resource_error, value_problems
 from nyl.project.resources import KUBERNETES, RELEASES, RESOURCES, UNITS
 
 _NYL_API_VERSIONS = frozenset({RESOURCES, UNITS, KUBERNETES})

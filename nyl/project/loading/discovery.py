@@ -7,7 +7,7 @@ A unit's spec is a Jinja template, so it remains text until `Project.render` eva
 that reads several commits uses `Discovery` instead of `discover`, to parse each unchanged file only once.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from copy import copy
 from typing import Any
 
@@ -27,7 +27,8 @@ from nyl.project.loading.environments import (
     build_templates,
 )
 from nyl.project.loading.resource_files import ParsedFiles, ResourceFiles
-from nyl.project.parsing.values import static_kinds, unknown_kind
+from nyl.project.loading.unit_kinds import _installed_kinds, check_defaults
+from nyl.project.parsing.kind_schemas import static_kinds
 from nyl.project.resources import (
     Environment,
     EnvironmentGroup,
@@ -39,7 +40,7 @@ from nyl.project.resources import (
     PromotionPath,
     ReleaseRecord,
 )
-from nyl.project.templating.units import Rendering, render_units, rendered_kind
+from nyl.project.templating.units import Rendering, render_units
 from nyl.project.units import RenderedKind, UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable
 
@@ -352,8 +353,6 @@ def _build_project(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds
     units = list(_units(records, files.identities))
     used_kinds = _installed_kinds(units, kinds, config, problems)
     if config.unit_defaults:
-        from nyl.project.loading.environments import check_defaults
-
         check_defaults(config, kinds, used_kinds, problems)
     supported = [unit for unit in units if (unit.api_version, unit.kind) in used_kinds]
     kubernetes = kubernetes_records(records)
@@ -430,25 +429,6 @@ def _units(records: Mapping[str, FileRecord], content_hashes: Mapping[str, str])
                 spec_digest=unit.spec_digest,
                 templated=unit.templated,
             )
-
-
-def _installed_kinds(
-    units: Iterable[UnitDocument], kinds: UnitKinds, config: ProjectConfig, problems: Problems
-) -> dict[tuple[str, str], RenderedKind]:
-    """Look up the driver for each API version and kind in use. Report every unit that has no driver."""
-    installed: dict[tuple[str, str], RenderedKind] = {}
-    unknown: set[tuple[str, str]] = set()
-    for unit in units:
-        key = (unit.api_version, unit.kind)
-        if key in installed:
-            continue
-        kind = kinds.find(*key) if key not in unknown else None
-        if kind is not None:
-            installed[key] = rendered_kind(kind, config.unit_defaults.get(unit.kind, {}))
-            continue
-        unknown.add(key)
-        problems.add(unknown_kind(unit.kind, unit.api_version, kinds.names(unit.api_version), unit.location))
-    return installed
 
 
 def _add_rendering_problems(project: Project, problems: Problems) -> None:

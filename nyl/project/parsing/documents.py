@@ -26,18 +26,20 @@ from nyl.core.pointers import get
 from nyl.git.trees import is_pointer
 from nyl.project.parsing.envelope_scan import has_mistyped
 from nyl.project.parsing.envelopes import RawDocument, UnitText, decode, has_template_tags, split_documents, split_unit
-from nyl.project.parsing.values import (
-    DocumentLines,
-    ValidatedResource,
+from nyl.project.parsing.kind_schemas import (
     envelope_schema,
     literal_schema,
-    parse_text,
-    resource_display_name,
-    resource_error,
     resource_kinds,
     resource_schema,
     static_kinds,
     unknown_kind,
+)
+from nyl.project.parsing.values import (
+    DocumentLines,
+    ValidatedResource,
+    parse_text,
+    resource_display_name,
+    resource_error,
     value_problems,
 )
 from nyl.project.resources import (

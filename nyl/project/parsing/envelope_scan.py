@@ -23,7 +23,8 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.core.text import text_problem
 from nyl.git.trees import is_pointer
 from nyl.project.parsing.envelopes import RawDocument, decode, split_documents, split_unit
-from nyl.project.parsing.values import kubernetes_kinds, parse_text, resource_kinds, unknown_group_fix
+from nyl.project.parsing.kind_schemas import kubernetes_kinds, resource_kinds, unknown_group_fix
+from nyl.project.parsing.values import parse_text
 from nyl.project.resources import BUILT_IN_GROUPS, BUNDLES, COMPONENTS, is_reserved
 from nyl.project.unreadable import Unreadable, UnreadableCause, has_group, is_similar
 

@@ -21,7 +21,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
 from nyl.project.parsing.envelopes import RawDocument, has_active_tags, has_template_tags, split_unit
-from nyl.project.parsing.values import DocumentLines, literal_schema, parse_text, resource_schema, value_problems
+from nyl.project.parsing.kind_schemas import literal_schema, resource_schema
+from nyl.project.parsing.values import DocumentLines, parse_text, value_problems
 from nyl.project.resources import RELEASES, ReleaseRecord
 
 _INPUTS_FIX = "remove the template tags from `spec.inputs`; set per-target values in the target's `spec.releaseInputs`"

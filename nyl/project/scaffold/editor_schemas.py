@@ -20,8 +20,7 @@ from msgspec import Struct
 
 from nyl.core.pointers import join, lies_in
 from nyl.core.structs import replace
-from nyl.project.parsing.values import (
-    OPTIONAL_MAPPINGS,
+from nyl.project.parsing.kind_schemas import (
     bundle_kinds,
     kubernetes_kinds,
     resource_kinds,
@@ -30,6 +29,7 @@ from nyl.project.parsing.values import (
     spec_schema,
     unit_schema,
 )
+from nyl.project.parsing.values import OPTIONAL_MAPPINGS
 from nyl.project.templating.specs import text_fields
 from nyl.project.units import COMMON_REFERENCE_FIELDS, REFERENCE_KEYS, UnitKind
 

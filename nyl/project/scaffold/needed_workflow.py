@@ -22,13 +22,8 @@ from nyl.core.diagnostics import Diagnostic, Location, NylError, NylErrors
 from nyl.core.text import enumerated, suggest
 from nyl.project.loading.discovery import Project
 from nyl.project.scaffold.existing_workflows import generated_call, generation_options, granted_by_approval
-from nyl.project.scaffold.workflow_templates import (
-    NEEDED_JOB,
-    RECONCILE_WORKFLOW,
-    WORKFLOWS,
-    NeededWorkflow,
-    combined_permissions,
-)
+from nyl.project.scaffold.generated_files import WORKFLOWS
+from nyl.project.scaffold.workflow_templates import NEEDED_JOB, RECONCILE_WORKFLOW, NeededWorkflow, combined_permissions
 
 _DIRECTORY = ".github/workflows"
 _LOADER = getattr(yaml, "CBaseLoader", yaml.BaseLoader)

@@ -27,9 +27,11 @@ from nyl.core.structs import replace
 from nyl.core.text import nearest
 from nyl.core.yaml.scalars import ScalarRules, StrictRules
 from nyl.project.parsing.envelopes import without_commented_expressions
-from nyl.project.templating.escaping import PLACEHOLDERS, Insertion, Printer
-from nyl.project.templating.limits import MAX_SIZE, MAX_STEPS, LimitedEnvironment, TemplateLimitExceeded
+from nyl.project.templating.drafts import PLACEHOLDERS, Printer
+from nyl.project.templating.escaping import Insertion
+from nyl.project.templating.limits import MAX_STEPS, LimitedEnvironment
 from nyl.project.templating.problems import ValueProblem
+from nyl.project.templating.size_estimates import MAX_SIZE, TemplateLimitExceeded
 
 _TAG_CONTENT = r"""(?:[^{}%'"]|'[^'{}%\\]*'|"[^"{}%\\]*")*"""
 _SIMPLE_TAG = re.compile(

@@ -17,6 +17,7 @@ from nyl.core.pointers import join, lies_in, split
 from nyl.core.text import nearest
 from nyl.core.yaml.scalars import YamlError
 from nyl.project.parsing.envelopes import has_template_tags
+from nyl.project.parsing.kind_schemas import spec_schema
 from nyl.project.parsing.values import (
     DURATION_FIX,
     NOT_A_MAPPING,
@@ -24,7 +25,6 @@ from nyl.project.parsing.values import (
     parse_text,
     resource_error,
     schema_errors,
-    spec_schema,
 )
 from nyl.project.resources import Environment
 from nyl.project.templating.problems import ValueProblem, report_problems

@@ -13,13 +13,8 @@ A request passes through these methods:
 
 import json
 import select
-import tomllib
 import warnings
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
-from fnmatch import fnmatchcase
-from ipaddress import ip_address, ip_network
-from pathlib import Path
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urljoin, urlsplit
 from urllib.request import parse_http_list, parse_keqv_list
@@ -27,7 +22,7 @@ from urllib.request import parse_http_list, parse_keqv_list
 import requests
 from msgspec import Struct
 from requests.auth import AuthBase, HTTPBasicAuth
-from requests.utils import DEFAULT_CA_BUNDLE_PATH, select_proxy
+from requests.utils import select_proxy
 from urllib3.exceptions import InsecureRequestWarning, InvalidHeader
 from urllib3.util.retry import Retry
 
@@ -35,16 +30,13 @@ from nyl.core.clock import NO_JITTER, Backoff, attempts
 from nyl.core.http import certificate_fix, why_unanswered
 from nyl.core.tls import SystemTrustAdapter
 from nyl.core.tracing import TracedError
-from nyl.units.driver import ExecutionContext
 from nyl.units.images.credentials import Credentials
-from nyl.units.images.spec import BUILDAH, ImageRepository, is_loopback
+from nyl.units.images.spec import ImageRepository, is_loopback
+from nyl.units.images.tls_configuration import TlsSettings
 from nyl.units.stopping import StopRequest
 
 if TYPE_CHECKING:
     from requests import PreparedRequest, Response
-
-_INVALID_CONFIGURATION = (OSError, ValueError, KeyError, TypeError, AttributeError)
-"""Raised for a missing or malformed builder configuration. nyl keeps verifying TLS, and the builder reports errors."""
 _TIMEOUT_SECONDS = 30
 _MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 _MAX_REDIRECTS = 10
@@ -54,15 +46,6 @@ _BACKOFF = Backoff(first=0.2, jitter=NO_JITTER)
 _RECONNECTS = Retry(
     total=2, backoff_factor=0.2, allowed_methods=("GET", "PUT"), respect_retry_after_header=False, redirect=False
 )
-
-
-class TlsSettings(Struct, frozen=True):
-    """How to connect to one registry. An insecure registry may use any certificate, or plain HTTP."""
-
-    ca_bundle: str | None = None
-    client_certificate: tuple[str, str] | None = None
-    """The paths of the certificate and its key."""
-    is_insecure: bool = False
 
 
 class ConnectionOptions(Struct, frozen=True):
@@ -280,30 +263,6 @@ class Transport:
         return {urlsplit(url).scheme: proxy} if proxy else {}
 
 
-def tls_settings(repository: ImageRepository, tool: str, context: ExecutionContext) -> TlsSettings:
-    """Read the TLS settings of the builder `tool` for a registry. Raises OSError for an unreadable certificate.
-
-    In `certs.d/<host>`, `*.crt` files are certificate authorities, and `*.cert` and `*.key` a client certificate.
-    """
-    home = Path(context.variables.get("HOME", "/"))
-    if tool == BUILDAH:
-        user = home / ".config/containers"
-        system = Path("/etc/containers")
-        directories = [user, system, Path("/etc/docker")]
-        files = _registry_files(context.variables.get("CONTAINERS_REGISTRIES_CONF"), user, system)
-        is_insecure = _is_insecure_for_buildah(repository, files)
-    else:
-        directories = [home / ".docker", home / ".config/docker", Path("/etc/docker")]
-        is_insecure = any(_is_insecure_for_docker(repository, directory / "daemon.json") for directory in directories)
-    certificates: list[Path] = []
-    for directory in directories:
-        with suppress(OSError):
-            certificates += sorted((directory / "certs.d" / repository.host).iterdir())
-    clients = ((str(file), str(file.with_suffix(".key"))) for file in certificates if file.suffix == ".cert")
-    authorities = [file for file in certificates if file.suffix == ".crt"]
-    return TlsSettings(_write_bundle(authorities, context), next(clients, None), is_insecure)
-
-
 def is_temporary(response: "Response") -> bool:
     """Return whether a failed request may succeed later."""
     return response.status_code in (408, 429) or response.status_code >= 500
@@ -358,54 +317,3 @@ def _bypasses_proxy(host: str, no_proxy: str) -> bool:
         if domain and (host == domain or host.endswith(f".{domain}")):
             return True
     return False
-
-
-def _registry_files(override: str | None, user: Path, system: Path) -> Iterator[Path]:
-    """Yield registries.conf and its drop-in files. Later files take precedence."""
-    directories = [user] if (user / "registries.conf").exists() else [system, user]
-    yield Path(override or directories[0] / "registries.conf")
-    for directory in directories:
-        yield from sorted(directory.glob("registries.conf.d/*.conf"))
-
-
-def _is_insecure_for_buildah(repository: ImageRepository, files: Iterator[Path]) -> bool:
-    """Return the `insecure` flag of the `[[registry]]` entry with the longest prefix that matches the repository."""
-    insecure_by_prefix: dict[str, bool] = {}
-    for file in files:
-        with suppress(*_INVALID_CONFIGURATION):
-            for entry in tomllib.loads(file.read_text("utf-8"))["registry"]:
-                prefix = entry.get("prefix") or entry["location"]  # such as `example.com/team` or `*.example.com`
-                if f"{repository.name}/".startswith(f"{prefix}/") or fnmatchcase(repository.host, prefix):
-                    # If `location` maps the prefix to another registry, the flag describes that registry.
-                    is_remapped = entry.get("location") not in (None, "", prefix)
-                    insecure_by_prefix[prefix] = entry.get("insecure") is True and not is_remapped
-    if not insecure_by_prefix:
-        return False
-    return insecure_by_prefix[max(insecure_by_prefix, key=len)]
-
-
-def _is_insecure_for_docker(repository: ImageRepository, file: Path) -> bool:
-    """Return whether daemon.json lists the registry as insecure, by name or in a network such as `10.0.0.0/8`."""
-    with suppress(*_INVALID_CONFIGURATION):
-        names = [name.rpartition("://")[2] for name in json.loads(file.read_bytes())["insecure-registries"]]
-        if repository.host in names:
-            return True
-        address = repository.host.partition(":")[0]
-        return any(ip_address(address) in ip_network(name, strict=False) for name in names if "/" in name)
-    return False
-
-
-def _write_bundle(authorities: list[Path], context: ExecutionContext) -> str | None:
-    """Write a bundle that adds `authorities` and SSL_CERT_FILE to certifi's. Return None if there is nothing to add.
-
-    Like the builders, nyl still trusts public authorities if SSL_CERT_FILE is set, and ignores a missing file.
-    """
-    ssl_cert_file = context.variables.get("SSL_CERT_FILE", "")
-    if not ssl_cert_file and not authorities:
-        return None
-    files = [Path(DEFAULT_CA_BUNDLE_PATH), *authorities]
-    if Path(ssl_cert_file).is_file():
-        files.append(Path(ssl_cert_file))
-    bundle = context.temporary / "ca-bundle.pem"
-    bundle.write_bytes(b"\n".join(file.read_bytes() for file in files))
-    return str(bundle)

@@ -17,7 +17,7 @@ from nyl.kubernetes.inputs.bindings import (
     read_binding,
 )
 from nyl.kubernetes.inputs.sources import GitLock
-from nyl.project.parsing.values import resource_schema
+from nyl.project.parsing.kind_schemas import resource_schema
 from nyl.project.resources import RepositoryLocation
 from tests.kubernetes.inputs.builders import COMMIT, STATE, WEB, context
 

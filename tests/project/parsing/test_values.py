@@ -9,7 +9,7 @@ from jsonschema import Draft202012Validator
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.yaml.io import load_documents
 from nyl.project.parsing.envelope_scan import UNIT_KINDS
-from nyl.project.parsing.values import bundle_kinds, kubernetes_kinds, resource_kinds, schema_of, unknown_kind
+from nyl.project.parsing.kind_schemas import bundle_kinds, kubernetes_kinds, resource_kinds, schema_of, unknown_kind
 from nyl.units.registry import DriverRegistry
 from tests.project.builders import ENVIRONMENT, UNIT, Kinds
 from tests.support.kubernetes.project import CLUSTER, GROUP, PROJECT_DEFINITION, RELEASE, TARGET

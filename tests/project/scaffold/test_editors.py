@@ -13,10 +13,10 @@ from msgspec.structs import fields
 
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.references import _FIELDS
-from nyl.project.config import _KEYS
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.editor_schemas import configuration_schema
 from nyl.project.scaffold.editors import RESOURCES_SCHEMA, SETTINGS_SCHEMA, write_schemas
+from nyl.project.toml_reader import _KEYS
 from nyl.units.registry import DriverRegistry
 from tests.support.editors import schema_errors, unit_kinds
 from tests.support.worlds.world import World

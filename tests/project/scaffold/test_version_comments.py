@@ -5,9 +5,11 @@ import json
 import pytest
 
 from nyl.action.setup.workflows import update_github, update_text
-from nyl.project.scaffold.github_workflows import place_workflows, with_version_comment
+from nyl.project.scaffold.action_reference import with_version_comment
+from nyl.project.scaffold.generated_files import WORKFLOWS, pins, with_pins
+from nyl.project.scaffold.github_workflows import place_workflows
 from nyl.project.scaffold.workflow_check import github_files
-from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW, WORKFLOWS, Usage, pins, with_pins
+from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW, Usage
 from nyl.project.scaffold.workflow_updates import apply_update, plan_update
 from tests.engine.projects import workspace
 from tests.support.worlds.world import World

@@ -4,9 +4,11 @@ import pytest
 
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold import workflow_updates
-from nyl.project.scaffold.existing_workflows import carry_over, form_lacks_environment, nyl_workflow_paths
+from nyl.project.scaffold.existing_workflows import form_lacks_environment, nyl_workflow_paths
+from nyl.project.scaffold.generated_files import with_header
 from nyl.project.scaffold.workflow_check import github_files
-from nyl.project.scaffold.workflow_templates import Usage, render_workflows, with_header
+from nyl.project.scaffold.workflow_migration import carry_over
+from nyl.project.scaffold.workflow_templates import Usage, render_workflows
 from tests.engine.projects import workspace
 from tests.support.worlds.world import World
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from nyl.project.scaffold.github_workflows import SETUP_ACTION
+from nyl.project.scaffold.installed_tools import SETUP_ACTION
 from tests.support.actions.act import Act
 from tests.support.actions.events import pull_request, push, schedule, workflow_dispatch
 from tests.support.servers.gitea import Gitea, serve_gitea

@@ -15,11 +15,12 @@ from nyl.core.pointers import join
 from nyl.units.context import UnitContext, private_folder
 from nyl.units.driver import ReceiptFacts, ResolvedUnit
 from nyl.units.execution import execute, verify
-from nyl.units.images.builders import ImageBuildJob, stage
+from nyl.units.images.builders import ImageBuildJob
 from nyl.units.images.driver import OciImageDriver
-from nyl.units.images.publish import key_tag
 from nyl.units.images.registry import Registry
 from nyl.units.images.spec import ImageRepository, image_spec
+from nyl.units.images.staged_inputs import stage
+from nyl.units.images.tagging import key_tag
 from nyl.units.outcomes import Failed, Outcome, Succeeded, VerifyOutcome
 from tests.support.servers.image_registry import buildah_environment
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from nyl.units.images.artifacts import API_VERSION, KIND, recorded_tags, with_earlier_tags, without_earlier_tags
-from nyl.units.images.publish import digest_tag, key_tag
+from nyl.units.images.tagging import digest_tag, key_tag
 
 REPOSITORY = "example.com/web"
 DIGEST = f"sha256:{'0' * 64}"

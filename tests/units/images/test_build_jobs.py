@@ -5,7 +5,9 @@ from pathlib import Path
 import pytest
 
 from nyl.git.trees import TreeListing
-from nyl.units.images.builders import buildah_options, buildx_options, missing_ignore_file, stage
+from nyl.units.images.buildah_builder import buildah_options
+from nyl.units.images.buildx_builder import buildx_options
+from nyl.units.images.staged_inputs import missing_ignore_file, stage
 from tests.units.images.bench import ImageBench, job
 
 

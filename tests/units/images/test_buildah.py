@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from nyl.units.images.builders import buildah_options
+from nyl.units.images.buildah_builder import buildah_options
 from nyl.units.outcomes import FailureCategory
 from tests.support.servers.image_registry import ImageRegistry
 from tests.units.images.bench import ImageBench, job, receipt

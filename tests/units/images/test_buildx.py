@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from nyl.units.images.builders import buildx_options
+from nyl.units.images.buildx_builder import buildx_options
 from nyl.units.outcomes import Failed, FailureCategory
 from tests.units.images.bench import ImageBench, job
 from tests.units.images.stub import BUILDX, with_stub

@@ -12,7 +12,8 @@ from requests.utils import DEFAULT_CA_BUNDLE_PATH
 
 from nyl.units.images.credentials import Credentials, login_file
 from nyl.units.images.spec import ImageRepository
-from nyl.units.images.transport import ConnectionOptions, RegistryUnreachable, TlsSettings, Transport, tls_settings
+from nyl.units.images.tls_configuration import TlsSettings, tls_settings
+from nyl.units.images.transport import ConnectionOptions, RegistryUnreachable, Transport
 from nyl.units.outcomes import Verified
 from tests.support.servers.image_registry import image_registry
 from tests.support.servers.registry_front import RegistryFront, registry_front

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from nyl.units.context import UnitContext
-from nyl.units.images.publish import key_tag
+from nyl.units.images.tagging import key_tag
 from nyl.units.outcomes import Failed, Uncertain
 from tests.support.servers.registry_front import RegistryFront
 from tests.units.images.bench import ImageBench, receipt

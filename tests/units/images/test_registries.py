@@ -12,7 +12,7 @@ import pytest
 
 from nyl.core.canonical import digest_bytes
 from nyl.units.driver import ReceiptFacts
-from nyl.units.images.publish import digest_tag
+from nyl.units.images.tagging import digest_tag
 from nyl.units.outcomes import Failed, FailureCategory, Verified
 from tests.support.servers.image_registry import ImageRegistry
 from tests.support.servers.registry_front import RegistryFront, registry_front

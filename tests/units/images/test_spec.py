@@ -8,8 +8,8 @@ import pytest
 from nyl.core.schemas import Validator
 from nyl.units.driver import Capability, RecoveryPolicy
 from nyl.units.images.driver import OciImageDriver
-from nyl.units.images.publish import shared_tags
 from nyl.units.images.spec import SCHEMA, image_spec
+from nyl.units.images.tagging import shared_tags
 from nyl.units.inputs import InputFiles, SourceField
 
 BARE: Mapping[str, Any] = {"context": {"path": "web"}, "repository": "registry.example.com/web"}

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from nyl.units.images.publish import TagAction, key_tag, shared_key_tag, tag_action
+from nyl.units.images.tagging import TagAction, key_tag, shared_key_tag, tag_action
 from tests.units.images.bench import ImageBench
 
 NEW, OLD, THEIRS = "sha256:1", "sha256:2", "sha256:3"

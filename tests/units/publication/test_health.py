@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from nyl.kubernetes.publication.applications import TreeApplication, application_source
-from nyl.project.loading.environments import deep_merge
+from nyl.project.loading.group_defaults import deep_merge
 from nyl.units.publication.application_set import has_obsolete_sync
 from nyl.units.publication.health import ClusterSnapshot, State, judge_preview, judge_rollout
 from nyl.units.publication.live import LiveApplication

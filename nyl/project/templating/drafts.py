@@ -1,0 +1,243 @@
+"""Render a template with placeholders."""
+
+import re
+from collections import deque
+from collections.abc import Iterator
+from enum import IntEnum
+from typing import Any
+
+from jinja2 import TemplateSyntaxError, nodes, pass_context
+from msgspec import Struct
+
+from nyl.core.yaml.scalars import ScalarRules, changes_type
+from nyl.core.yaml.spans import PLACEHOLDER, flow_text
+from nyl.project.templating.limits import LimitedEnvironment
+from nyl.project.templating.yaml_filters import YamlText, plain_data
+
+PLACEHOLDERS = re.compile(rf"{PLACEHOLDER}nyl(\d+){PLACEHOLDER}")
+
+# The names of the filters that `Printer` adds to templates.
+_PRINT = "nyl print"
+_CAPTURE = "nyl capture"
+_CONVERT = "nyl convert"
+_SAFE = re.compile(r"[\w/](?:[\w./@+=-]|[: ](?=[\w/]))*")
+"""Text that needs no escaping in any scalar, such as `ghcr.io/shop:v1`."""
+_FRAGILE = re.compile(r"(?<!\S)#|[\\\n]|''")
+"""A comment sign, backslash, newline or doubled quote, which YAML may alter without an error."""
+_YAML_FILTERS = frozenset({"tojson", "quote", "indent", "safe"})
+_TEXT_FILTERS = frozenset({"join", "format", "replace", "string", "lower", "trim"})
+_CAPTURING = (nodes.Macro, nodes.CallBlock, nodes.FilterBlock, nodes.AssignBlock)
+"""The blocks whose output becomes a string that the template can process further."""
+
+
+class TextOrigin(IntEnum):
+    """How much of a printed string the template's author controls. A mixed string has the highest of its origins."""
+
+    DATA = 0
+    """A variable's value. YAML syntax in it is probably accidental."""
+    COMPUTED = 1
+    """Text that the template builds, such as a joined list. YAML syntax in it is probably intended."""
+    YAML = 2
+    """Text that the template has already quoted, escaped or indented."""
+
+
+class Printed(Struct, frozen=True):
+    """The value behind a placeholder."""
+
+    value: Any
+    text: str
+    origin: TextOrigin
+    parts: tuple[Any, ...]
+    """The values in `text` that may need a diagnostic: None, booleans, collections, and unescaped captured strings."""
+
+
+class Printer:
+    """The first pass: rewrites the templates of a Jinja environment, and records the values that they print."""
+
+    def __init__(self, environment: LimitedEnvironment, rules: ScalarRules) -> None:
+        self.printed: list[Printed] = []
+        """The values, by placeholder number."""
+        self._environment = environment
+        self._rules = rules
+        self._recent_parts: deque[tuple[str, Any]] = deque(maxlen=16)
+        """What `_convert` and `_capture` have noted, such as `("None", None)`. Older entries are not reported."""
+        environment.filters |= {_PRINT: self._print, _CAPTURE: self._capture, _CONVERT: self._convert}
+
+    def start(self) -> None:
+        """Forget the conversions of the previous template."""
+        self._recent_parts.clear()
+
+    def instrument(self, tree: nodes.Template) -> None:
+        """Rewrite a parsed template in place, so that its output and string conversions pass through this printer."""
+        _check_native_operands(tree)
+        self._instrument_output(tree)
+        _instrument_conversions(tree)
+
+    def _instrument_output(self, tree: nodes.Template) -> None:
+        """Apply `_print` or `_capture` to each `{{ ... }}`, passing the expression's origin and its literals."""
+        origins = _assigned_origins(tree)
+        # Captured text can pass through filters, such as `b64encode`, so it cannot contain placeholders.
+        captured = {id(output) for block in tree.find_all(_CAPTURING) for output in block.find_all(nodes.Output)}
+        for output in list(tree.find_all(nodes.Output)):
+            name = _CAPTURE if id(output) in captured else _PRINT
+            for index, node in enumerate(output.nodes):
+                if not isinstance(node, nodes.TemplateData):
+                    literals = tuple(operand.value for operand in _operands(node) if isinstance(operand, nodes.Const))
+                    output.nodes[index] = _apply_filter(node, name, int(_origin(node, origins)), literals)
+
+    @pass_context  # prevents evaluation at compile time
+    def _print(self, _: Any, value: Any, expression_origin: int, literals: tuple[Any, ...]) -> str:
+        """Return the draft's text for a `{{ ... }}`: the value itself if that is safe, or else a placeholder.
+
+        For example, a variable with the value 8080 or "web" is safe. A list or "build #42" is not, and neither is the
+        string "true", which would become a boolean. `literals` are the constants in the expression.
+        """
+        value = plain_data(self._environment.check_printable(value))
+        text = str(value)
+        if type(value) in (int, float):
+            return text
+        if isinstance(value, YamlText):
+            # The result of `to_yaml` or `native` counts as COMPUTED, because `Insertion` still has to lay it out.
+            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=()))
+        if not isinstance(value, str):
+            # None, a boolean or a collection. It is its own part, which is reported if it ends up inside a string.
+            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=(value,)))
+
+        origin = TextOrigin(expression_origin)
+        # The author wrote this text if it is the default in `x | default('[]')`, or the '' of `'a' if x`.
+        is_from_template = text in literals or (not text and bool(literals))
+        if origin is TextOrigin.DATA and is_from_template:
+            origin = TextOrigin.COMPUTED
+        is_data = origin is TextOrigin.DATA
+        parts = () if is_data else self._parts_in(text)
+        if origin is TextOrigin.YAML:
+            return self._print_yaml(Printed(value, text, origin, parts), literals)
+        needs_escaping = bool(text) and not _SAFE.fullmatch(text)
+        if needs_escaping or parts or (is_data and changes_type(text, self._rules)):
+            return self._placeholder(Printed(value, text, origin, parts))
+        return text
+
+    def _parts_in(self, text: str) -> tuple[Any, ...]:
+        return tuple(value for written, value in self._recent_parts if written in text)
+
+    def _print_yaml(self, printed: Printed, literals: tuple[Any, ...]) -> str:
+        """Print text that the template has escaped. It gets a placeholder only if `Insertion` has to check it."""
+        text = printed.text
+        # `Insertion._quoted` warns about a newline or a backslash that ends up inside quotes.
+        adds_backslash = any("\\" in str(literal) for literal in literals)
+        needs_check = printed.parts or adds_backslash or "\n" in text or PLACEHOLDER in text
+        if not needs_check:
+            return text
+        # The indentation stays in the draft, where it determines which scalar the placeholder belongs to.
+        content = text.lstrip(" ")
+        indentation = text.removesuffix(content)
+        return indentation + self._placeholder(Printed(printed.value, content, printed.origin, printed.parts))
+
+    def _placeholder(self, printed: Printed) -> str:
+        self._environment.allocate(printed.text)  # counts towards the template's memory limit
+        self.printed.append(printed)
+        return f"{PLACEHOLDER}nyl{len(self.printed) - 1}{PLACEHOLDER}"
+
+    @pass_context
+    def _capture(self, _: Any, value: Any, origin: int, literals: tuple[Any, ...]) -> Any:
+        """Print a value in a macro or another capturing block. A string cannot be escaped here, only recorded."""
+        value = plain_data(self._environment.check_printable(value))
+        if value is None or isinstance(value, list | dict):  # `flow_text` writes JSON, such as `null` for None
+            return str(value) if _prints_as_yaml(value) else flow_text(value)
+        is_data = origin == TextOrigin.DATA and value not in literals
+        if isinstance(value, str) and is_data and _FRAGILE.search(value):
+            first_line = value.strip().partition("\n")[0]
+            self._recent_parts.append((first_line, value))
+        return value
+
+    @pass_context
+    def _convert(self, _: Any, value: Any, function: str = "") -> Any:
+        """Record a value that is about to become text in Python's notation, such as `True`, `None` or `['a']`."""
+        # `| string` on a collection explicitly requests that notation.
+        if isinstance(value, bool | None) or (isinstance(value, list | tuple | dict) and function != "string"):
+            self._environment.check_printable(value)
+            # Record a list's items as well as the list, because `[1, None] | join` prints only the items.
+            for part in (*value, value) if isinstance(value, list | tuple) else (value,):
+                if part is None or isinstance(part, bool | list | dict):
+                    self._recent_parts.append((str(part), part))
+        return value
+
+
+def _instrument_conversions(tree: nodes.Template) -> None:
+    """Apply `Printer._convert` to the operands of `~`, `%` and functions such as `join`, which turn them into text."""
+    for expression in list(tree.find_all(nodes.Expr)):
+        if isinstance(expression, nodes.Concat):
+            expression.nodes = [_apply_filter(node, _CONVERT) for node in expression.nodes]
+        elif isinstance(expression, nodes.Mod):
+            expression.right = _apply_filter(expression.right, _CONVERT)
+        elif isinstance(expression, nodes.Filter | nodes.Call) and _called_name(expression) in _TEXT_FILTERS:
+            expression.args = [_apply_filter(node, _CONVERT) for node in expression.args]
+            expression.node = expression.node and _apply_filter(expression.node, _CONVERT, _called_name(expression))
+
+
+def _check_native_operands(tree: nodes.Template) -> None:
+    """Reject `a == b | native`, in which the filter applies only to `b`."""
+    for operation in tree.find_all((nodes.BinExpr, nodes.UnaryExpr, nodes.Concat, nodes.Compare, nodes.Operand)):
+        for operand in operation.iter_child_nodes():
+            if _called_name(operand) == "native":
+                message = "`native` must apply to the whole expression, as in `(a + b) | native`"
+                raise TemplateSyntaxError(message, operand.lineno)
+
+
+def _assigned_origins(tree: nodes.Template) -> dict[str, TextOrigin]:
+    """Return the origin of each macro and of each variable that the template sets."""
+    names = {macro.name: TextOrigin.YAML for macro in tree.find_all(nodes.Macro)}
+    for node in tree.find_all(nodes.Stmt):
+        if isinstance(node, nodes.Assign | nodes.AssignBlock) and isinstance(node.target, nodes.Name | nodes.NSRef):
+            origin = _origin(node.node, names) if isinstance(node, nodes.Assign) else TextOrigin.YAML
+            names[node.target.name] = max(origin, names.get(node.target.name, origin))
+    return names
+
+
+def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrigin:
+    """Classify an expression by its syntax: `x` is DATA, `x | join(',')` is COMPUTED, and `x | tojson` is YAML."""
+    operands = list(_operands(expression))
+    functions = set(map(_called_name, operands))
+    variables = [node.name for node in operands if isinstance(node, nodes.Name)]
+    literals = [str(node.value) for node in operands if isinstance(node, nodes.Const)]
+    maps_yaml_filter = "map" in functions and _YAML_FILTERS.intersection(literals)  # as in `x | map('quote')`
+    # `loop(...)` returns the rendered body of a recursive loop.
+    if functions & _YAML_FILTERS or "loop" in functions or maps_yaml_filter:
+        return TextOrigin.YAML
+
+    inherited = max((assigned.get(name, TextOrigin.DATA) for name in variables), default=TextOrigin.DATA)
+    has_text_function = bool(functions & {*_TEXT_FILTERS, "joiner", "to_yaml"})
+    has_text_operator = any(isinstance(node, nodes.Concat | nodes.Add | nodes.Mod | nodes.Mul) for node in operands)
+    if variables and not (has_text_function or has_text_operator):
+        return inherited
+    # A quote or backslash in a literal, as in `x | replace("'", "''")`, means that the template does its own escaping.
+    if re.search(r"""['"\\]""", "".join(literals)):
+        return TextOrigin.YAML
+    return max(inherited, TextOrigin.COMPUTED)
+
+
+def _operands(node: nodes.Node) -> Iterator[nodes.Node]:
+    """Yield the nodes that contribute to an expression's text, which excludes conditions and subscripts."""
+    yield node
+    for child in node.iter_child_nodes(exclude=("test", "arg")):
+        yield from _operands(child)
+
+
+def _called_name(node: nodes.Node) -> str:
+    """Return the name of the filter, method or function that a node calls, or ''."""
+    if isinstance(node, nodes.Call):
+        return str(getattr(node.node, "attr", None) or getattr(node.node, "name", ""))
+    return node.name if isinstance(node, nodes.Filter) else ""
+
+
+def _apply_filter(node: nodes.Node, name: str, *arguments: Any) -> nodes.Filter:
+    return nodes.Filter(node, name, list(map(nodes.Const, arguments)), [], None, None, lineno=node.lineno)
+
+
+def _prints_as_yaml(value: Any) -> bool:
+    """Return whether Python's text for a value is also YAML for the same value, as in `['a', 1]`."""
+    if isinstance(value, dict):
+        return _prints_as_yaml([*value, *value.values()])
+    if isinstance(value, list):
+        return all(map(_prints_as_yaml, value))
+    return value is not None and "\\" not in repr(value)
