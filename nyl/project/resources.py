@@ -37,7 +37,7 @@ BUNDLES = "k8s.nyl/v1"
 RELEASES = frozenset({BUNDLES, KUBERNETES})
 """The API versions that a Release may use."""
 COMPONENTS = "components.k8s.nyl/v1"
-BUILT_IN_GROUPS = frozenset({RESOURCES, UNITS, KUBERNETES, BUNDLES, COMPONENTS})
+BUILT_IN_API_VERSIONS = frozenset({RESOURCES, UNITS, KUBERNETES, BUNDLES, COMPONENTS})
 """The `apiVersion` values that nyl itself defines."""
 LFS_POINTER = "https://git-lfs.github.com/spec"
 """Not a real API version. In `FileRecord.foreign`, it marks a file that is only a Git LFS pointer."""

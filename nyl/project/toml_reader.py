@@ -1,4 +1,12 @@
-"""Read typed values from a TOML file."""
+"""Parse nyl.toml, and read typed values from it with errors that have a line number.
+
+    text = decode_toml(data, "nyl.toml")
+    reader = TomlReader(text, "nyl.toml")
+    git = reader.section(parse_toml(text, "nyl.toml"), "git")
+    sign = reader.take(git, "git", "sign", False, as_boolean, "true or false")
+
+For `sign = 1`, the reader records an error and returns the default, so that all errors are reported together.
+"""
 
 import json
 import re
@@ -18,6 +26,36 @@ _SYNTAX_FIX = (
 )
 
 
+def decode_toml(data: bytes, file: str) -> str:
+    """Decode the file as UTF-8. Raises NYL-CONFIG-INVALID."""
+    problem = text_problem(data)
+    if problem is not None:
+        reason = f"the file cannot be read as text: {problem.reason}"
+        raise _toml_error(file, problem.line, reason, f"save {file} as UTF-8")
+    return data.decode("utf-8-sig")
+
+
+def parse_toml(text: str, file: str) -> dict[str, Any]:
+    """Parse TOML. Raises NYL-CONFIG-INVALID."""
+    if not text.strip():
+        return {}
+    import tomllib
+
+    try:
+        table = tomllib.loads(text)
+        if is_deeper(table, _MAX_DEPTH):
+            raise _nesting_error(text, file)
+        # The parser raises ValueError for a huge integer only if it is decimal. `repr` raises it for any base.
+        repr(table)
+    except tomllib.TOMLDecodeError as error:
+        raise _syntax_error(text, file, str(error)) from None
+    except ValueError:
+        raise _toml_error(file, _longest_line(text), "an integer has too many digits", "write it as a string") from None
+    except RecursionError:
+        raise _nesting_error(text, file) from None
+    return table
+
+
 class TomlReader:
     """Reads typed values from one TOML file and collects the errors."""
 
@@ -28,7 +66,7 @@ class TomlReader:
 
     def reject(self, section: str, key: str, message: str, fix: str) -> None:
         """Record an error at a key, or at the section if `key` is empty."""
-        location = Location(self._file, _line_of_key(self._text, section, key))
+        location = Location(self._file, line_of_key(self._text, section, key))
         self.problems.add(NylError(Code.CONFIG_INVALID, f"{location}: {message}", fix, location=location))
 
     def only(self, table: Mapping[str, Any], section: str, known: tuple[str, ...]) -> None:
@@ -39,7 +77,7 @@ class TomlReader:
             if key in known:
                 continue
             # A top-level key such as `concurrency` is only missing its section header.
-            owning_sections = [name for name, keys in _KEYS.items() if key in keys]
+            owning_sections = [name for name, keys in SECTION_KEYS.items() if key in keys]
             if owning_sections and not section:
                 fix = f"move it below a `[{owning_sections[0]}]` line"
             else:
@@ -72,6 +110,29 @@ class TomlReader:
             return default
 
 
+def as_boolean(value: Any) -> bool:
+    """Accept only `true` and `false`."""
+    if not isinstance(value, bool):
+        raise ValueError(value)
+    return value
+
+
+def line_of_key(text: str, section: str, key: str) -> int:
+    """Return the key's line number, falling back to its section header and then to 1."""
+    lines = text.splitlines()
+    header = re.compile(rf"\s*\[\s*{re.escape(section)}\s*\]")
+    start = 0
+    if section:
+        start = next((index for index, line in enumerate(lines) if header.match(line)), 0)
+    # Matches `key =`, `"key" =`, `key.child =`, `section.key =` and `[section.key]`.
+    pattern = re.compile(rf"""\s*\[?\s*(?:{re.escape(section)}\.)?["']?{re.escape(key)}["']?\s*[=.\]]""")
+    if key:
+        for index in range(start, len(lines)):
+            if pattern.match(lines[index]):
+                return index + 1
+    return start + 1
+
+
 def _corrected(value: Any, read: Callable[[Any], Any]) -> str | None:
     """Suggest TOML that `read` accepts in place of a rejected string: `4` for `"4"`, or `["a", "b"]` for `"a b"`."""
     if not isinstance(value, str):
@@ -81,40 +142,6 @@ def _corrected(value: Any, read: Callable[[Any], Any]) -> str | None:
             read(json.loads(text))
             return text
     return None
-
-
-def _decode_toml(data: bytes, file: str) -> str:
-    """Decode the file as UTF-8. Raises NYL-CONFIG-INVALID."""
-    problem = text_problem(data)
-    if problem is not None:
-        raise NylError(
-            Code.CONFIG_INVALID,
-            f"{file}:{problem.line}: the file cannot be read as text: {problem.reason}.",
-            f"save {file} as UTF-8",
-            location=Location(file, problem.line),
-        )
-    return data.decode("utf-8-sig")
-
-
-def _parse_toml(text: str, file: str) -> dict[str, Any]:
-    """Parse TOML. Raises NYL-CONFIG-INVALID."""
-    if not text.strip():
-        return {}
-    import tomllib
-
-    try:
-        table = tomllib.loads(text)
-        if is_deeper(table, _MAX_DEPTH):
-            raise _nesting_error(text, file)
-        # The parser raises ValueError for a huge integer only if it is decimal. `repr` raises it for any base.
-        repr(table)
-    except tomllib.TOMLDecodeError as error:
-        raise _syntax_error(text, file, str(error)) from None
-    except ValueError:
-        raise _toml_error(file, _longest_line(text), "an integer has too many digits", "write it as a string") from None
-    except RecursionError:
-        raise _nesting_error(text, file) from None
-    return table
 
 
 def _syntax_error(text: str, file: str, parser_message: str) -> NylError:
@@ -142,40 +169,15 @@ def _toml_error(file: str, line: int, problem: str, fix: str) -> NylError:
     return NylError(Code.CONFIG_INVALID, f"{file}:{line}: {problem}.", fix, location=Location(file, line))
 
 
-def _as_boolean(value: Any) -> bool:
-    if not isinstance(value, bool):
-        raise ValueError(value)
-    return value
-
-
-def _line_of_key(text: str, section: str, key: str) -> int:
-    """Return the key's line number, falling back to its section header and then to 1."""
-    lines = text.splitlines()
-    header = re.compile(rf"\s*\[\s*{re.escape(section)}\s*\]")
-    start = 0
-    if section:
-        start = next((index for index, line in enumerate(lines) if header.match(line)), 0)
-    # Matches `key =`, `"key" =`, `key.child =`, `section.key =` and `[section.key]`.
-    pattern = re.compile(rf"""\s*\[?\s*(?:{re.escape(section)}\.)?["']?{re.escape(key)}["']?\s*[=.\]]""")
-    if key:
-        for index in range(start, len(lines)):
-            if pattern.match(lines[index]):
-                return index + 1
-    return start + 1
-
-
-_KEYS = {
+SECTION_KEYS = {
     "orchestration": ("concurrency", "lease_grace", "resolution_timeout", "fail_on_failed_attestation", "confirm"),
     "secrets": ("provider", "file", "command", "redeploy"),
     "approval": ("lookup",),
     "hooks": ("plan", "block_on_leaving"),
     "cache": ("dir",),
     "project": (
-        "components_search_paths",
-        "helm_chart_search_paths",
-        "aliases",
-        "previous_paths",
-        "previous_repositories",
+        *("components_search_paths", "helm_chart_search_paths", "aliases"),
+        *("previous_paths", "previous_repositories"),
     ),
     "vendor": ("mode", "path"),
     "helm": ("repositories",),

@@ -112,13 +112,12 @@ def admit_unit(
     keys: Collection[str] = (),
     recorded: ReceiptFacts | None = None,
     *,
-    machine: Collection[str] = (),
+    always_passed: Collection[str] = (),
 ) -> Admitted:
     """Collect the variables and secrets for a unit's resolved spec. Without a provider, `env.secrets` is skipped.
 
     `environ` is the runner's environment, and `keys` are the secrets that the driver itself reads. Pass the unit's
-    receipt as `recorded` if the spec comes from nyl's state. `machine` lists variables that the unit receives without
-    requesting them, such as SSL_CERT_FILE.
+    receipt as `recorded` if the spec comes from nyl's state. `always_passed` are variables such as SSL_CERT_FILE.
     """
     env = spec.get("env", {})
     allow_empty = env.get("allowEmptySecrets", ())
@@ -131,7 +130,7 @@ def admit_unit(
         environ,
         provider or NoSecrets(),
         keys,
-        optional=(*machine, *env.get("optional", ())),
+        optional=(*always_passed, *env.get("optional", ())),
         assigned=env.get("values", {}),
         allow_empty=allow_empty,
         is_editable=recorded is None,

@@ -239,7 +239,7 @@ class UnitContext:
         if not file.is_file():
             return
         try:
-            keep(file, destination)
+            save_private_copy(file, destination)
         except OSError as error:
             self.warn(
                 f"The tool wrote {file.name}, but it could not be saved: {error}.",
@@ -463,14 +463,11 @@ def private_folder() -> AbstractContextManager[Path]:
     return scratch_folder("unit")
 
 
-def keep(left: Path, place: Path) -> None:
-    """Copy the file `left`, which a tool left in a temporary checkout, to the permanent path `place`.
-
-    Only this user can read the copy, and it is synced to disk. Raises OSError, also if `place` already exists.
-    """
-    place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    place.touch(mode=0o600, exist_ok=False)
-    with place.open("wb") as file, left.open("rb") as original:
+def save_private_copy(source: Path, destination: Path) -> None:
+    """Copy a file for only this user, and sync it to disk. Raises OSError, also if `destination` already exists."""
+    destination.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    destination.touch(mode=0o600, exist_ok=False)
+    with destination.open("wb") as file, source.open("rb") as original:
         shutil.copyfileobj(original, file)
         file.flush()
         os.fsync(file.fileno())

@@ -5,8 +5,8 @@ A package registers a sequence of drivers, or a callable that returns one:
     [project.entry-points."nyl.drivers"]
     "acme.example/v1" = "acme_nyl:drivers"
 
-The entry point's name is the `apiVersion` of the package's kinds. In this file, `group` and `api_version` both mean
-that name. `DriverRegistry.find` describes a kind, including its schema, and `DriverRegistry.driver` returns its driver.
+The entry point's name is the `apiVersion` of the package's kinds. `DriverRegistry.find` describes a kind, including
+its schema, and `DriverRegistry.driver` returns its driver.
 """
 
 import hashlib
@@ -44,9 +44,10 @@ _BUILT_IN: Mapping[tuple[str, str], tuple[str, str]] = MappingProxyType(
 
 
 class DriverPackage(Struct, frozen=True):
-    """One package that adds drivers to an API group."""
+    """One package that adds drivers to an API version."""
 
     group: str
+    """The `apiVersion` of the package's kinds."""
     package: str
     """Name and version of the distribution."""
     load_object: Callable[[], Any]
@@ -74,35 +75,35 @@ class KindInfo(Struct, frozen=True):
     """Name and version of the distribution."""
 
 
-def installed_groups() -> Mapping[str, tuple[DriverPackage, ...]]:
-    """Return the driver packages by API group without importing them. Groups reserved for nyl are skipped."""
+def installed_packages() -> Mapping[str, tuple[DriverPackage, ...]]:
+    """Return the driver packages by API version without importing them. Those reserved for nyl are skipped."""
     if not any(map(_mentions_drivers, sys.path)):
         return {}
     from importlib.metadata import entry_points
 
-    groups: dict[str, dict[str, DriverPackage]] = {}
+    found: dict[str, dict[str, DriverPackage]] = {}
     for entry in entry_points(group=_ENTRY_POINT_GROUP):
         package = f"{entry.dist.name} {entry.dist.version}" if entry.dist else entry.value
         if not is_reserved(entry.name):
-            groups.setdefault(entry.name, {}).setdefault(entry.value, DriverPackage(entry.name, package, entry.load))
-    return {group: tuple(packages.values()) for group, packages in groups.items()}
+            found.setdefault(entry.name, {}).setdefault(entry.value, DriverPackage(entry.name, package, entry.load))
+    return {api_version: tuple(packages.values()) for api_version, packages in found.items()}
 
 
 class DriverRegistry:
     """The installed drivers, each imported on first use."""
 
     def __init__(
-        self, find_installed: Callable[[], Mapping[str, tuple[DriverPackage, ...]]] = installed_groups
+        self, find_installed: Callable[[], Mapping[str, tuple[DriverPackage, ...]]] = installed_packages
     ) -> None:
         self._find_installed = find_installed
         self._installed: Mapping[str, tuple[DriverPackage, ...]] | None = None
         self._drivers_by_kind: dict[tuple[str, str], Driver] = {}
         self._kinds: dict[tuple[str, str], UnitKind] = {}
-        self._drivers_by_group: dict[str, dict[str, Driver]] = {}
+        self._drivers_by_api_version: dict[str, dict[str, Driver]] = {}
 
     def groups(self) -> frozenset[str]:
         """Return the API versions that have unit kinds, such as units.gitops.nyl/v1."""
-        return frozenset({UNITS, *self._packages_by_group()})
+        return frozenset({UNITS, *self._packages_by_api_version()})
 
     def find(self, api_version: str, kind: str) -> UnitKind | None:
         """Return a kind, or None if it has no driver. Raises NylError(DRIVER_INVALID)."""
@@ -115,9 +116,9 @@ class DriverRegistry:
         return known
 
     def names(self, api_version: str) -> tuple[str, ...]:
-        """Return the kinds of a group, for suggestions. Raises NylError(DRIVER_INVALID)."""
+        """Return the kinds of an API version, for suggestions. Raises NylError(DRIVER_INVALID)."""
         if api_version == UNITS:
-            return tuple(sorted(kind for group, kind in _BUILT_IN if group == api_version))
+            return tuple(sorted(kind for _, kind in _BUILT_IN))
         return tuple(sorted(self._package_drivers(api_version)))
 
     def driver(self, api_version: str, kind: str) -> "Driver":
@@ -141,18 +142,18 @@ class DriverRegistry:
         from nyl import __version__
 
         kinds = [
-            KindInfo(group, kind, self.driver(group, kind).behavior_version, f"nyl {__version__}")
-            for group, kind in _BUILT_IN
+            KindInfo(api_version, kind, self.driver(api_version, kind).behavior_version, f"nyl {__version__}")
+            for api_version, kind in _BUILT_IN
         ]
-        for group, packages in self._packages_by_group().items():
+        for api_version, packages in self._packages_by_api_version().items():
             package = ", ".join(installed.package for installed in packages)
             kinds += [
-                KindInfo(group, kind, driver.behavior_version, package)
-                for kind, driver in self._package_drivers(group).items()
+                KindInfo(api_version, kind, driver.behavior_version, package)
+                for kind, driver in self._package_drivers(api_version).items()
             ]
         return tuple(sorted(kinds, key=lambda info: (info.api_version, info.kind)))
 
-    def _packages_by_group(self) -> Mapping[str, tuple[DriverPackage, ...]]:
+    def _packages_by_api_version(self) -> Mapping[str, tuple[DriverPackage, ...]]:
         if self._installed is None:
             self._installed = self._find_installed()
         return self._installed
@@ -167,11 +168,11 @@ class DriverRegistry:
         return driver
 
     def _package_drivers(self, api_version: str) -> "Mapping[str, Driver]":
-        """Return the drivers of a group's packages by kind, importing the packages on first use."""
-        known = self._drivers_by_group.get(api_version)
+        """Return the drivers of an API version by kind, importing their packages on first use."""
+        known = self._drivers_by_api_version.get(api_version)
         if known is None:
-            packages = self._packages_by_group().get(api_version, ())
-            known = self._drivers_by_group[api_version] = _load_packages(api_version, packages)
+            packages = self._packages_by_api_version().get(api_version, ())
+            known = self._drivers_by_api_version[api_version] = _load_packages(api_version, packages)
         return known
 
 

@@ -235,16 +235,13 @@ def runner_variables(spec: Mapping[str, Any], environ: Mapping[str, str]) -> dic
 
 
 def withheld_targets(
-    spec: Mapping[str, Any], environ: Mapping[str, str], machine: Collection[str] = ()
+    spec: Mapping[str, Any], environ: Mapping[str, str], always_passed: Collection[str] = ()
 ) -> Iterator[Withheld]:
-    """Yield the withheld variables that select a cluster or account, unless the unit selects its own.
-
-    `machine` is the setting `runner.variables`, which lists the variables that every unit receives.
-    """
+    """Yield the withheld variables that select a cluster or account, unless the unit selects its own."""
     runner = runner_variables(spec, environ)
     env = spec.get("env", {})
     assigned = {*env.get("secrets", ()), *(name for name, value in env.get("values", {}).items() if value is not None)}
-    passed = (*env.get("passthrough", ()), *env.get("optional", ()), *machine)
+    passed = (*env.get("passthrough", ()), *env.get("optional", ()), *always_passed)
     for target, names in _TARGETS.items():
         for name in sorted(_effective_selectors(names, assigned)):
             if name in runner and not _is_harmless(name, runner) and not covers(passed, name):
@@ -263,17 +260,16 @@ def _effective_selectors(names: Collection[str], assigned: set[str]) -> Collecti
 
 
 def database_warnings(
-    environment: str, units: Iterable[RenderedUnit], environ: Mapping[str, str], machine: Collection[str]
+    environment: str, units: Iterable[RenderedUnit], environ: Mapping[str, str], always_passed: Collection[str]
 ) -> Iterator[Diagnostic]:
     """Warn if the runner sets a variable such as DATABASE_URL, but no unit of the environment receives any of them.
 
     Call this before a script's first run. Most scripts use no database, so there is no warning for individual units.
-    `machine` is the setting `runner.variables`.
     """
     exported = [name for name in _DATABASES if environ.get(name)]
     if not exported:
         return
-    listed = list(machine)
+    listed = list(always_passed)
     for unit in units:
         for field in ("passthrough", "optional", "secrets", "values"):
             listed += unit.spec.get("env", {}).get(field, ())

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from nyl.project.parsing.envelope_scan import UNIT_KINDS, has_mistyped, skipped_documents
-from nyl.project.resources import BUILT_IN_GROUPS, BUNDLES, KUBERNETES, UNITS
+from nyl.project.resources import BUILT_IN_API_VERSIONS, BUNDLES, KUBERNETES, UNITS
 from nyl.units.registry import DriverRegistry
 
 FOREIGN = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: db\n"
@@ -39,7 +39,7 @@ def typos(version: str, kind: str) -> list[str]:
 
 
 def declares(text: str, version: str = UNITS, kind: str = "Terraform", name: str = "db") -> bool:
-    found = skipped_documents(text.encode(), "a.yaml", BUILT_IN_GROUPS | {version})
+    found = skipped_documents(text.encode(), "a.yaml", BUILT_IN_API_VERSIONS | {version})
     return any(each.may_declare(version, kind, name) for each in found)
 
 
@@ -51,7 +51,7 @@ def test_a_mistyped_envelope_may_declare_only_its_own_resource(version: str, kin
     for text in typos(version, kind):
         assert declares(text, version, kind), text
         assert not declares(text, version, kind, "web"), text
-        assert has_mistyped(text.encode(), BUILT_IN_GROUPS) == (version in BUILT_IN_GROUPS), text
+        assert has_mistyped(text.encode(), BUILT_IN_API_VERSIONS) == (version in BUILT_IN_API_VERSIONS), text
 
 
 @pytest.mark.parametrize("key", ["Kind: ", "knid: ", "kind:", "  kind: ", "# "])
@@ -79,7 +79,7 @@ def test_a_mistyped_unit_keeps_its_previous_name(spec: str) -> None:
 )
 def test_foreign_yaml_declares_nothing(text: str) -> None:
     assert not declares(text)
-    assert not has_mistyped(text.encode(), BUILT_IN_GROUPS)
+    assert not has_mistyped(text.encode(), BUILT_IN_API_VERSIONS)
 
 
 def test_every_built_in_unit_kind_is_recognised() -> None:

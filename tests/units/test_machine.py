@@ -29,13 +29,13 @@ RUNNER = dict.fromkeys(("SSL_CERT_FILE", "LC_ALL", "HTTPS_PROXY", "https_proxy",
 )
 def test_machine_variables_reach_a_unit_unless_it_has_its_own(listed, values, expected):
     spec = {"env": {"values": values}}
-    variables = admit_unit(spec, RUNNER, None, machine=machine_variables(spec, listed)).variables
+    variables = admit_unit(spec, RUNNER, None, always_passed=machine_variables(spec, listed)).variables
     assert {name for name, value in variables.items() if value == "runner"} == expected
 
 
 @pytest.mark.parametrize("proxy", ["http://alice:p%40ss@proxy:3128", "alice:p%40ss@proxy:3128"])
 def test_a_proxy_password_is_masked_in_its_address_and_header(proxy):
-    mask = Masker(admit_unit({}, {"https_proxy": proxy}, None, machine=PROXIES).secret_values).mask
+    mask = Masker(admit_unit({}, {"https_proxy": proxy}, None, always_passed=PROXIES).secret_values).mask
     assert mask(proxy).endswith("***@proxy:3128")
     assert mask(base64.b64encode(b"alice:p@ss").decode()).startswith("***")
 

@@ -15,7 +15,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.project.resources import UNITS
 from nyl.units.commands.driver import CommandDriver
-from nyl.units.registry import DriverPackage, DriverRegistry, installed_groups
+from nyl.units.registry import DriverPackage, DriverRegistry, installed_packages
 from tests.driver_package.installed import installed_at
 
 GROUP = "acme.example/v1"
@@ -140,7 +140,7 @@ def test_groups_of_nyl_itself_are_reserved(tmp_path: Path, monkeypatch: pytest.M
     (metadata / "entry_points.txt").write_text(f"[nyl.drivers]\n{reserved} = thief:drivers\n")
     monkeypatch.syspath_prepend(str(tmp_path))
 
-    assert reserved not in installed_groups()
+    assert reserved not in installed_packages()
     assert isinstance(DriverRegistry().driver(UNITS, "Command"), CommandDriver)
 
 

@@ -68,7 +68,7 @@ class Fingerprints(Struct):
         # The locale is not passed, because another runner's sort order or date format would change the execution key.
         machine = machine_variables(spec, self.runner_variables, with_locale=False)
         # Select the runner's variables that the program receives. Without a `provider`, `env.secrets` is skipped.
-        admitted = admit_unit(spec, self.environ, provider=None, machine=machine)
+        admitted = admit_unit(spec, self.environ, provider=None, always_passed=machine)
         with self.slots.slot() as slot, private_folder() as temporary:
             checkouts = self.workplace(unit.name)
             # Fingerprints also run when no unit changed, so they do not fetch unrelated submodules.

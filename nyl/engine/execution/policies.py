@@ -111,7 +111,7 @@ class PolicyCheck(Struct, frozen=True):
         # Select the policy's variables and secrets as for a unit. `machine` has the runner's certificates and locale.
         machine = machine_variables(policy.spec, self.invocation.workspace.config.runner_variables)
         secrets = project_secrets(self.invocation.workspace, self.environment.name)
-        admitted = admit_unit(policy.spec, self.invocation.workspace.environ, secrets, machine=machine)
+        admitted = admit_unit(policy.spec, self.invocation.workspace.environ, secrets, always_passed=machine)
         context.masker.add(*admitted.secret_values)
         # Also keep the values of variables whose names suggest a secret out of the displayed text.
         if isinstance(context.masker, DisplayMasker):

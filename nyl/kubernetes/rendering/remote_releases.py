@@ -24,7 +24,7 @@ from nyl.project.config import FILE_NAME, ProjectConfig, load_config
 from nyl.project.files.trees import WholeTree
 from nyl.project.parsing.documents import parse_file
 from nyl.project.parsing.envelope_scan import skipped_documents
-from nyl.project.resources import BUILT_IN_GROUPS, RELEASES
+from nyl.project.resources import BUILT_IN_API_VERSIONS, RELEASES
 from nyl.project.unreadable import Unreadable, UnreadableCause
 
 
@@ -98,7 +98,7 @@ class RemoteReleases:
             if is_pointer(data):
                 yield Unreadable.at_path(UnreadableCause.LFS, path)
             else:
-                yield from skipped_documents(data, path, BUILT_IN_GROUPS)
+                yield from skipped_documents(data, path, BUILT_IN_API_VERSIONS)
 
 
 def _group_files(tree: WholeTree, group: ApplicationGroup) -> dict[str, bytes]:

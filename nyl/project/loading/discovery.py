@@ -27,7 +27,7 @@ from nyl.project.loading.environments import (
     build_templates,
 )
 from nyl.project.loading.resource_files import ParsedFiles, ResourceFiles
-from nyl.project.loading.unit_kinds import _installed_kinds, check_defaults
+from nyl.project.loading.unit_kinds import check_defaults, kinds_in_use
 from nyl.project.parsing.kind_schemas import static_kinds
 from nyl.project.resources import (
     Environment,
@@ -351,9 +351,8 @@ def _build_project(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds
     for error in _mistyped_policies(files):
         problems.add(error)
     units = list(_units(records, files.identities))
-    used_kinds = _installed_kinds(units, kinds, config, problems)
-    if config.unit_defaults:
-        check_defaults(config, kinds, used_kinds, problems)
+    used_kinds = kinds_in_use(units, kinds, config, problems)
+    check_defaults(config, kinds, used_kinds, problems)
     supported = [unit for unit in units if (unit.api_version, unit.kind) in used_kinds]
     kubernetes = kubernetes_records(records)
     templates = build_templates(resources.of_kind("EnvironmentTemplate", files.template_problems))

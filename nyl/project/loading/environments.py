@@ -1,13 +1,7 @@
 """Build Environments and the other non-unit resources from documents that have passed their JSON Schema.
 
-The parameter `found` has the documents of one kind, with their locations. Repositories and groups are built first,
-because `build_environments` needs them for these steps:
-
-1. `merged_spec` adds the defaults of the EnvironmentGroups that select the Environment by its labels.
-2. `_environment` converts the spec, and checks its ref names and state path.
-3. `check_state_collisions` checks that no two environments would overwrite each other's state.
-
-`check_defaults` concerns the defaults of units, which are the [units.<Kind>] sections of nyl.toml.
+Each `build_*` function takes the documents of one kind with their locations, and returns typed resources by name.
+Build repositories and groups first, because an Environment can refer to the former and gets defaults from the latter.
 """
 
 from collections.abc import Iterable, Mapping
@@ -41,10 +35,10 @@ from nyl.project.resources import (
 _Document = Mapping[str, Any]
 
 
-def build_repositories(found: Iterable[tuple[_Document, Location]], problems: Problems) -> dict[str, GitRepository]:
+def build_repositories(documents: Iterable[tuple[_Document, Location]], problems: Problems) -> dict[str, GitRepository]:
     """Build GitRepositories by name, reporting invalid URLs."""
     result = {}
-    for document, location in found:
+    for document, location in documents:
         name = document["metadata"]["name"]
         try:
             result[name] = GitRepository(name, repository_location(document["spec"], location), location)
@@ -53,10 +47,10 @@ def build_repositories(found: Iterable[tuple[_Document, Location]], problems: Pr
     return result
 
 
-def build_groups(found: Iterable[tuple[_Document, Location]]) -> dict[str, EnvironmentGroup]:
+def build_groups(documents: Iterable[tuple[_Document, Location]]) -> dict[str, EnvironmentGroup]:
     """Build EnvironmentGroups by name."""
     result = {}
-    for document, location in found:
+    for document, location in documents:
         name = document["metadata"]["name"]
         spec = document["spec"]
         labels = spec["environmentSelector"].get("matchLabels", {})
@@ -65,14 +59,14 @@ def build_groups(found: Iterable[tuple[_Document, Location]]) -> dict[str, Envir
 
 
 def build_environments(
-    found: Iterable[tuple[_Document, Location]],
+    documents: Iterable[tuple[_Document, Location]],
     groups: Mapping[str, EnvironmentGroup],
     repositories: Mapping[str, GitRepository],
     problems: Problems,
 ) -> dict[str, Environment]:
     """Build Environments by name with their group defaults, reporting conflicts."""
     result = {}
-    for document, location in found:
+    for document, location in documents:
         metadata = document["metadata"]
         name = metadata["name"]
         labels = metadata.get("labels", {})
@@ -85,10 +79,10 @@ def build_environments(
     return result
 
 
-def build_templates(found: Iterable[tuple[_Document, Location]]) -> dict[str, EnvironmentTemplate]:
+def build_templates(documents: Iterable[tuple[_Document, Location]]) -> dict[str, EnvironmentTemplate]:
     """Build EnvironmentTemplates by name."""
     result = {}
-    for document, location in found:
+    for document, location in documents:
         metadata = document["metadata"]
         spec = dict(document["spec"])
         name = metadata["name"]
@@ -98,10 +92,10 @@ def build_templates(found: Iterable[tuple[_Document, Location]]) -> dict[str, En
     return result
 
 
-def build_promotion_paths(found: Iterable[tuple[_Document, Location]]) -> dict[str, PromotionPath]:
+def build_promotion_paths(documents: Iterable[tuple[_Document, Location]]) -> dict[str, PromotionPath]:
     """Build PromotionPaths by name."""
     result = {}
-    for document, location in found:
+    for document, location in documents:
         name = document["metadata"]["name"]
         spec = document["spec"]
         result[name] = PromotionPath(
@@ -117,10 +111,10 @@ def build_promotion_paths(found: Iterable[tuple[_Document, Location]]) -> dict[s
     return result
 
 
-def build_policies(found: Iterable[tuple[_Document, Location]]) -> dict[str, Policy]:
+def build_policies(documents: Iterable[tuple[_Document, Location]]) -> dict[str, Policy]:
     """Build Policies by name."""
     result = {}
-    for document, location in found:
+    for document, location in documents:
         name = document["metadata"]["name"]
         spec = document["spec"]
         result[name] = Policy(

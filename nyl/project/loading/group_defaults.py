@@ -1,4 +1,11 @@
-"""Merge the defaults of EnvironmentGroups."""
+"""Merge the defaults of the EnvironmentGroups that select an Environment into its spec.
+
+| One group | Another group | The Environment | Result |
+| --- | --- | --- | --- |
+| `values: {a: 1}` | `values: {b: 2}` | `values: {a: 3}` | `values: {a: 3, b: 2}` |
+| `source: {revision: main}` | | `source: {}` | `source: {}`, because only `values` is merged recursively |
+| `values: {a: 1}` | `values: {a: 2}` | Anything | NYL-GROUP-CONFLICT |
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -16,9 +23,6 @@ _Origins = dict[str, EnvironmentGroup]
 """The group that first set each default, by a field path such as `values.region`."""
 
 
-# Merging the defaults of EnvironmentGroups
-
-
 class _Conflict(Struct, frozen=True):
     """Two groups that set different defaults for the field at `path`."""
 
@@ -34,10 +38,7 @@ def merged_spec(
     groups: Iterable[EnvironmentGroup],
     problems: Problems,
 ) -> dict[str, Any]:
-    """Merge an Environment's spec over its groups' defaults. Only `values` is merged recursively.
-
-    Conflicting defaults are reported as NYL-GROUP-CONFLICT, even if the Environment overrides them.
-    """
+    """Return the spec of the Environment `name` with its defaults, and add each conflict to `problems`."""
     defaults: dict[str, Any] = {}
     origins: _Origins = {}
     for group in sorted(groups, key=lambda group: group.name):
@@ -76,11 +77,7 @@ def _add_defaults(defaults: dict[str, Any], group: EnvironmentGroup, origins: _O
 
 
 def _add_values(
-    into: dict[str, Any],
-    values: Mapping[str, Any],
-    path: tuple[str, ...],
-    group: EnvironmentGroup,
-    origins: _Origins,
+    into: dict[str, Any], values: Mapping[str, Any], path: tuple[str, ...], group: EnvironmentGroup, origins: _Origins
 ) -> list[_Conflict]:
     conflicts: list[_Conflict] = []
     for key, value in values.items():

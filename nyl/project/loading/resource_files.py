@@ -20,7 +20,7 @@ from nyl.core.diagnostics import Location, Problems
 from nyl.project.config import ProjectConfig
 from nyl.project.files.paths import excluded_directories
 from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
-from nyl.project.resources import BUILT_IN_GROUPS, FORMAT, LFS_POINTER, FileRecord
+from nyl.project.resources import BUILT_IN_API_VERSIONS, FORMAT, LFS_POINTER, FileRecord
 from nyl.project.units import UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable, UnreadableCause
 
@@ -45,7 +45,9 @@ class ResourceFiles:
         """The project directory, relative to the repository root; '' is the root."""
         self._tree = tree
         self._parsed_files = {} if parsed_files is None else parsed_files
-        self._api_versions = BUILT_IN_GROUPS  # like `kinds.groups()`, whole versions such as `units.gitops.nyl/v1`
+        self._api_versions = (
+            BUILT_IN_API_VERSIONS  # like `kinds.groups()`, whole versions such as `units.gitops.nyl/v1`
+        )
         files = tree.files(SUFFIXES)
         excluded = excluded_directories(files, tree.project_folder, config)
         self.identities = {path: files[path] for path in sorted(files) if not path.startswith(excluded)}
@@ -69,7 +71,7 @@ class ResourceFiles:
         unknown_versions = {version for record in records.values() for version in record.foreign}
         driver_versions = (kinds.groups() & unknown_versions) if unknown_versions else frozenset()
         if driver_versions:
-            self._api_versions = BUILT_IN_GROUPS | driver_versions
+            self._api_versions = BUILT_IN_API_VERSIONS | driver_versions
             paths = {path for path, record in records.items() if not driver_versions.isdisjoint(record.foreign)}
             driver_records, driver_invalid = self._load_records({path: self.identities[path] for path in paths})
             records |= driver_records

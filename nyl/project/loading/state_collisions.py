@@ -1,4 +1,11 @@
-"""Report environments that would overwrite each other's state."""
+"""Report environments that would overwrite each other's state or coordination refs.
+
+| Two environments in one repository use | Collision |
+| --- | --- |
+| One state ref, with the `state.path`s `dev` and `prod`, or `dev` and `dev/eu` | No |
+| One state ref, with `dev` twice, or `dev` and `dev/desired` | Yes, both would write the same files |
+| The refs `a` and `a/b` | Yes, Git cannot store both |
+"""
 
 from collections.abc import Iterable, Iterator
 from itertools import pairwise, permutations
@@ -17,9 +24,6 @@ _STATE_ENTRIES = frozenset({"desired", "observed", "state.yaml"})
 """The files and directories that nyl writes in an environment's `state.path`."""
 
 
-# Checking for state collisions
-
-
 class _RefName(Struct, frozen=True):
     """A ref or ref directory that an environment uses in one repository."""
 
@@ -36,10 +40,7 @@ class _RefName(Struct, frozen=True):
 
 
 def check_state_collisions(environments: Iterable[Environment], problems: Problems) -> None:
-    """Report environments whose state or coordination refs collide.
-
-    Git cannot store both `a` and `a/b` as refs, so nested names collide too.
-    """
+    """Add an error to `problems` for each collision."""
     declared = list(environments)
     _check_state_paths(declared, problems)
     names = sorted(
@@ -96,20 +97,12 @@ def _check_state_paths(environments: Iterable[Environment], problems: Problems) 
 
 
 def _state_occupies(outer: str, inner: str) -> bool:
-    """Return whether the state at `outer` occupies the path `inner`.
-
-    The state at `dev` occupies `dev` and `dev/desired`, but not `dev/eu`.
-    """
+    """Return whether the state at the path `outer` occupies the path `inner`."""
     outer_parts, inner_parts = ([part for part in path.split("/") if part] for path in (outer, inner))
     rest = inner_parts[len(outer_parts) :]
     return inner_parts[: len(outer_parts)] == outer_parts and (not rest or rest[0] in _STATE_ENTRIES)
 
 
 def _collision_error(environment: Environment, message: str, fix: str) -> NylError:
-    return NylError(
-        Code.RESOURCE_INVALID,
-        f"{environment.location}: {message}.",
-        fix,
-        location=environment.location,
-        environment=environment.name,
-    )
+    at = environment.location
+    return NylError(Code.RESOURCE_INVALID, f"{at}: {message}.", fix, location=at, environment=environment.name)

@@ -1,4 +1,4 @@
-"""Look up the kinds that a project's units use, and check their defaults."""
+"""Look up the kinds of a project's units, and check their defaults in nyl.toml, such as `[units.Command]`."""
 
 from collections.abc import Collection, Iterable
 
@@ -13,42 +13,8 @@ from nyl.project.resources import (
 from nyl.project.templating.units import rendered_kind
 from nyl.project.units import RenderedKind, UnitDocument, UnitKind, UnitKinds
 
-# Checking the defaults of units
 
-
-def check_defaults(
-    config: ProjectConfig, kinds: UnitKinds, used: Collection[tuple[str, str]], problems: Problems
-) -> None:
-    """Report unknown kinds and fields in the [units.<Kind>] sections. Their values are validated with each unit.
-
-    `used` contains the API version and kind of each unit in the project.
-    """
-    for name, fields in config.unit_defaults.items():
-        matches = _kinds_named(name, kinds, used)
-        if not matches:
-            known = [kind for group in kinds.groups() for kind in kinds.names(group)]
-            message = f"unknown unit kind `{name}` in [units.{name}]"
-            problems.add(_config_error(config, name, message, suggest(name, known, "kind")))
-            continue
-        properties = {key for kind in matches for key in spec_schema(kind)["properties"]}
-        for field in sorted(set(fields) - properties):
-            message = f"unknown field `{field}` in [units.{name}]"
-            problems.add(_config_error(config, f"{name}.{field}", message, suggest(field, properties, "field")))
-
-
-def _kinds_named(name: str, kinds: UnitKinds, used: Collection[tuple[str, str]]) -> list[UnitKind]:
-    """Find a kind in the built-in API group and those that its units use. Failing that, search all installed groups."""
-    groups = [UNITS, *(group for group, kind in used if kind == name and group != UNITS)]
-    matches = [kind for group in groups if (kind := kinds.find(group, name)) is not None]
-    return matches or [kind for group in sorted(kinds.groups()) if (kind := kinds.find(group, name)) is not None]
-
-
-def _config_error(config: ProjectConfig, key: str, message: str, fix: str) -> NylError:
-    location = Location(config.file, config.lines.get(key, 0))
-    return NylError(Code.CONFIG_INVALID, f"{location}: {message}.", fix, location=location)
-
-
-def _installed_kinds(
+def kinds_in_use(
     units: Iterable[UnitDocument], kinds: UnitKinds, config: ProjectConfig, problems: Problems
 ) -> dict[tuple[str, str], RenderedKind]:
     """Look up the driver for each API version and kind in use. Report every unit that has no driver."""
@@ -65,3 +31,35 @@ def _installed_kinds(
         unknown.add(key)
         problems.add(unknown_kind(unit.kind, unit.api_version, kinds.names(unit.api_version), unit.location))
     return installed
+
+
+def check_defaults(
+    config: ProjectConfig, kinds: UnitKinds, used: Collection[tuple[str, str]], problems: Problems
+) -> None:
+    """Report unknown kinds and fields in the [units.<Kind>] sections. Their values are validated with each unit.
+
+    `used` contains the API version and kind of each unit in the project.
+    """
+    for name, fields in config.unit_defaults.items():
+        matches = _kinds_named(name, kinds, used)
+        if not matches:
+            known = [kind for version in kinds.groups() for kind in kinds.names(version)]
+            message = f"unknown unit kind `{name}` in [units.{name}]"
+            problems.add(_config_error(config, name, message, suggest(name, known, "kind")))
+            continue
+        properties = {key for kind in matches for key in spec_schema(kind)["properties"]}
+        for field in sorted(set(fields) - properties):
+            message = f"unknown field `{field}` in [units.{name}]"
+            problems.add(_config_error(config, f"{name}.{field}", message, suggest(field, properties, "field")))
+
+
+def _kinds_named(name: str, kinds: UnitKinds, used: Collection[tuple[str, str]]) -> list[UnitKind]:
+    """Find a kind in the built-in API version and those that its units use, or else in all installed ones."""
+    versions = [UNITS, *(version for version, kind in used if kind == name and version != UNITS)]
+    matches = [kind for version in versions if (kind := kinds.find(version, name)) is not None]
+    return matches or [kind for version in sorted(kinds.groups()) if (kind := kinds.find(version, name)) is not None]
+
+
+def _config_error(config: ProjectConfig, key: str, message: str, fix: str) -> NylError:
+    location = Location(config.file, config.lines.get(key, 0))
+    return NylError(Code.CONFIG_INVALID, f"{location}: {message}.", fix, location=location)

@@ -43,7 +43,7 @@ from nyl.project.parsing.values import (
     value_problems,
 )
 from nyl.project.resources import (
-    BUILT_IN_GROUPS,
+    BUILT_IN_API_VERSIONS,
     BUNDLES,
     COMPONENTS,
     KUBERNETES,
@@ -106,7 +106,7 @@ def parse_file(data: bytes, file: str, groups: frozenset[str]) -> ParsedFile:
 
 def _mentions_api_group(data: bytes, groups: frozenset[str]) -> bool:
     plain = data.replace(b"\\/", b"/")  # JSON may escape slashes
-    markers = (*_BUILT_IN_SUFFIXES, *(group.encode() for group in groups - BUILT_IN_GROUPS))
+    markers = (*_BUILT_IN_SUFFIXES, *(group.encode() for group in groups - BUILT_IN_API_VERSIONS))
     if any(marker in plain for marker in markers):
         return True
     # Recognize resources in UTF-16 and UTF-32 too, so that `decode` rejects the file instead of nyl ignoring it.

@@ -25,7 +25,7 @@ from nyl.git.trees import is_pointer
 from nyl.project.parsing.envelopes import RawDocument, decode, split_documents, split_unit
 from nyl.project.parsing.kind_schemas import kubernetes_kinds, resource_kinds, unknown_group_fix
 from nyl.project.parsing.values import parse_text
-from nyl.project.resources import BUILT_IN_GROUPS, BUNDLES, COMPONENTS, is_reserved
+from nyl.project.resources import BUILT_IN_API_VERSIONS, BUNDLES, COMPONENTS, is_reserved
 from nyl.project.unreadable import Unreadable, UnreadableCause, has_group, is_similar
 
 UNIT_KINDS = ("Command", "KubernetesPublication", "OciImage", "OpenTofu", "Terraform")
@@ -183,7 +183,7 @@ def _resembles_nyl(api_version: str) -> bool:
     """Match rearranged words (`nyl.io/v1`), other versions of nyl's groups (`gitops.nyl/v2`), and typos."""
     words = set(re.split(r"[\W_]", api_version.lower()))
     is_rearranged = "nyl" in words and words <= {"nyl", "units", "gitops", "k8s", "io", "dev", "com", "v1"}
-    return is_rearranged or is_reserved(api_version) or is_similar(api_version, BUILT_IN_GROUPS)
+    return is_rearranged or is_reserved(api_version) or is_similar(api_version, BUILT_IN_API_VERSIONS)
 
 
 @cache

@@ -1,4 +1,12 @@
-"""List the kinds of resources, and load their JSON Schemas."""
+"""The kinds of resources: their JSON Schemas, their names, and the errors for unknown ones.
+
+`resource_schema("Environment")` loads `schemas/environment.json`. A spec that is a Jinja template cannot be validated
+until it is rendered, so such a document has two partial schemas:
+
+                          Without the spec    The rendered spec    The whole document
+    A unit                envelope_schema     spec_schema          unit_schema
+    An ApplicationGroup   literal_schema      rendered_schema      resource_schema
+"""
 
 import json
 from collections.abc import Mapping
@@ -9,7 +17,7 @@ from typing import Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.text import nearest, suggest
-from nyl.project.resources import BUILT_IN_GROUPS, BUNDLES, RESOURCES, UNITS
+from nyl.project.resources import BUILT_IN_API_VERSIONS, BUNDLES, RESOURCES, UNITS
 from nyl.project.units import UnitKind, UnitKinds
 
 # These tables map each kind to the name of its file in `nyl/project/schemas`.
@@ -34,9 +42,9 @@ _BUNDLE_FILES = {
     "RemoteManifest": "remote-manifest",
     "Component": "component",
 }
-"""The documents in a Release's bundle, which is its own file and those that it includes.
+"""The documents in a Release's *bundle*, which is its own file and those that it includes.
 
-`Component` is only the name of a schema. In a Component, the field `kind` specifies a chart.
+The `Component` schema applies to any `kind`, because that field then specifies a chart.
 """
 
 
@@ -179,25 +187,25 @@ def bundle_kinds() -> tuple[str, ...]:
     return tuple(_BUNDLE_FILES)
 
 
-def unknown_kind(kind: object, api_version: str, known: tuple[str, ...], place: Location) -> NylError:
+def unknown_kind(kind: object, api_version: str, known: tuple[str, ...], location: Location) -> NylError:
     """Return the error for a kind that is not among the `known` kinds of its API group."""
     problem = f"unknown kind `{kind}`" if isinstance(kind, str) else "missing or invalid `kind`"
-    message = f"{place}: {problem} for API version {api_version}."
+    message = f"{location}: {problem} for API version {api_version}."
     if not known:
         fix = "install the driver's package, or use a kind from `nyl get kinds`"
     elif expected := _api_version_of(kind):
         fix = f"use `apiVersion: {expected}` for this kind"
     elif api_version == RESOURCES and nearest(str(kind), known) is None:
-        # The kind is not a typo of a known one, so it may be a unit with the wrong `apiVersion`.
+        # No known kind is similar, so it may be a unit with the wrong `apiVersion`.
         fix = f"use `apiVersion: {UNITS}` for a unit, or {suggest(str(kind), known, 'kind')}"
     else:
         fix = suggest(str(kind), known, "kind")
-    return NylError(Code.KIND_UNKNOWN, message, fix, location=place)
+    return NylError(Code.KIND_UNKNOWN, message, fix, location=location)
 
 
 def unknown_group_fix(kind: str, api_version: str) -> str:
     """Return the fix for an unknown API version that resembles one of nyl's."""
-    closest = nearest(api_version, BUILT_IN_GROUPS)
+    closest = nearest(api_version, BUILT_IN_API_VERSIONS)
     expected = _api_version_of(kind)
     if not expected:
         # `_api_version_of` knows every kind of `BUNDLES`, so that group would be the wrong suggestion here.

@@ -1,4 +1,11 @@
-"""Derive the reference to nyl's Action from the installation."""
+"""Find the `uses` value with which workflows run the installed release of nyl's Action from GitHub.
+
+| nyl was installed from | `installed_action` |
+| --- | --- |
+| `git+https://github.com/acme/nyl@v0.12.0` | `acme/nyl@COMMIT` |
+| `https://github.com/acme/nyl/archive/refs/tags/v0.12.0.zip` | `acme/nyl@v0.12.0` |
+| Anywhere else | None |
+"""
 
 import json
 import re
@@ -12,8 +19,12 @@ _ACTION_REFERENCE = re.compile(r"\w[\w-]*(/(?!\.+[/@])[\w.-]+)+@\w[\w./+-]*", re
 _REPOSITORY = r"(?:www\.)?github\.com/(?P<repository>[^/]+/[^/]+)"
 _CLONE = re.compile(_REPOSITORY + r"@(?P<ref>[0-9a-f]+)")  # github.com/acme/nyl@1a2b3c
 _ARCHIVE = re.compile(_REPOSITORY + r"/archive/(?:refs/(?:tags|heads)/)?(?P<ref>.+)\.(?:zip|tar\.gz)")
-"""Matches a URL such as `github.com/acme/nyl/archive/refs/tags/v0.12.0.zip`."""
 _RELEASE_TAG = re.compile(r"(?:refs/tags/)?(v\d+\.\d+\.\d+)", re.ASCII)
+
+
+def installed_action() -> str | None:
+    """Return the action in the github.com repository that nyl was installed from; None for any other origin."""
+    return action_from_direct_url(_direct_url())
 
 
 def action_from_direct_url(text: str) -> str | None:
@@ -35,11 +46,6 @@ def action_from_direct_url(text: str) -> str | None:
 def is_action_reference(text: str) -> bool:
     """Return whether a string has the form `OWNER/REPO[/PATH]@REF`."""
     return _ACTION_REFERENCE.fullmatch(text) is not None
-
-
-def installed_action() -> str | None:
-    """Return the action in the github.com repository that nyl was installed from; None for any other origin."""
-    return action_from_direct_url(_direct_url())
 
 
 def is_installed_tag(action: str | None) -> bool:

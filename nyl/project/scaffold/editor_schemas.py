@@ -8,8 +8,6 @@ nyl validates a resource after templating, and an editor before. Where nyl requi
 `resources_schema` therefore passes each schema through `_Converter`, which adds these alternatives.
 `configuration_schema` describes nyl.toml. Both use draft 7, the newest draft that both Taplo (for TOML) and older YAML
 language servers implement.
-
-A *reference* is always nyl's, as above. JSON Schema's own links are called `$ref`, and point to *definitions*.
 """
 
 from collections.abc import Collection, Mapping, Sequence

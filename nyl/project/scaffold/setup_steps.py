@@ -1,4 +1,14 @@
-"""Generate the setup action."""
+"""Generate the *setup action*, which installs the project's tools in each job of the workflows.
+
+Blank lines divide its template into *blocks*, most of which are a step in a comment:
+
+    # - uses: azure/setup-helm@COMMIT
+    #   with:
+    #     version: v4.2.0
+
+`setup_action` passes each block to the `_enable_*` function of each tool that the project needs. That function
+uncomments its tool's block and sets the version, and returns other blocks unchanged.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -40,23 +50,10 @@ _SEPARATE_PLANS_HINT = (
 )
 
 
-def _plans_together(project: Project) -> bool:
-    return len(project.environments) > 1 and not project.config.github.plans_separately
-
-
 def setup_action(
     project: Project | None, directories: Sequence[Path], *, examples: bool = True, helm_version: str = ""
 ) -> str:
-    """Return the setup action, with the steps for the project's tools uncommented.
-
-    Blank lines divide the template into blocks, most of which are a step in a comment:
-
-        # - uses: azure/setup-helm@COMMIT
-        #   with:
-        #     version: v4.2.0
-
-    Each `_enable_*` function uncomments the block of its tool and sets the version. It returns other blocks unchanged.
-    With `examples`, unused blocks remain as comments.
+    """Return the setup action's text. With `examples`, unused blocks remain as comments.
 
     `directories` are searched for files such as `.terraform-version`, and earlier ones take precedence. The last one
     must be the repository root. `helm_version` is the version of the locally installed Helm, if any.
@@ -83,15 +80,39 @@ def setup_action(
         blocks.append(LOGIN_STEP)
     if not examples:
         blocks = _without_examples(blocks)
-        if _plans_together(project):
+        if plans_together(project):
             blocks[-1] += f"\n{_SEPARATE_PLANS_HINT}"
     return "\n\n".join(blocks) + "\n"
 
 
-def _without_examples(blocks: Sequence[str]) -> list[str]:
-    """Drop the blocks that are still comments, and the dummy step. End with a hint about the cloud login."""
-    text = "\n\n".join(block for block in blocks if not block.startswith("    #"))
-    return [_PLACEHOLDER_STEP.sub("", text), _LOGIN_HINT]
+def installed_tools(setup: bytes) -> tuple[str, ...]:
+    """Return the tools that a new setup action installs, such as `OpenTofu 1.11.5`."""
+    return tuple(
+        f"{tool} {version}{_VERSION_NOTES.get(tool, '')}"
+        for tool, key in _TOOL_INPUTS.items()
+        for version in re.findall(rf"(?m)^ +{key}: (.+)", setup.decode())
+    )
+
+
+def version_warnings(project: Project, root: Path) -> Iterator[Diagnostic]:
+    """Warn if no version of Terraform or OpenTofu suits all modules."""
+    for kind in VERSION_INPUTS:
+        versions = _tool_versions(project, kind, [root])
+        if versions.rejecting_units:
+            yield Diagnostic(
+                Code.WORKFLOW_OUTDATED,
+                f"No {kind} version satisfies the `required_version` of all modules. Jobs install "
+                f"`{versions.installed[-1]}`, which these units reject: {', '.join(versions.rejecting_units)}.",
+                f"set `spec.version` in those units, and insert a copy of the `setup-{kind.lower()}` step for each "
+                "such version above the existing one",
+                Severity.WARNING,
+                location=Location(SETUP_ACTION),
+            )
+
+
+def plans_together(project: Project) -> bool:
+    """Return whether one job plans several environments, and therefore with one login."""
+    return len(project.environments) > 1 and not project.config.github.plans_separately
 
 
 def uses_ghcr(project: Project) -> bool:
@@ -104,6 +125,12 @@ def job_environments(project: Project) -> Iterator[Environment]:
     yield from project.environments.values()
     for number, template in enumerate(project.templates.values(), 1):
         yield build_preview(f"pr-{number}", template.labels, template.spec, template.location)
+
+
+def _without_examples(blocks: Sequence[str]) -> list[str]:
+    """Drop the blocks that are still comments, and the dummy step. End with a hint about the cloud login."""
+    text = "\n\n".join(block for block in blocks if not block.startswith("    #"))
+    return [_PLACEHOLDER_STEP.sub("", text), _LOGIN_HINT]
 
 
 def _specs(project: Project, kind: str) -> Iterator[Mapping[str, object]]:
@@ -129,21 +156,6 @@ def _versions_in(directories: Iterable[Path], tool: str) -> Iterator[str]:
         yield from selected_versions(tool, [""], partial(read_file, directory))
 
 
-def _version_warnings(project: Project, root: Path) -> Iterator[Diagnostic]:
-    for kind in VERSION_INPUTS:
-        versions = _tool_versions(project, kind, [root])
-        if versions.rejecting_units:
-            yield Diagnostic(
-                Code.WORKFLOW_OUTDATED,
-                f"No {kind} version satisfies the `required_version` of all modules. Jobs install "
-                f"`{versions.installed[-1]}`, which these units reject: {', '.join(versions.rejecting_units)}.",
-                f"set `spec.version` in those units, and insert a copy of the `setup-{kind.lower()}` step for each "
-                "such version above the existing one",
-                Severity.WARNING,
-                location=Location(SETUP_ACTION),
-            )
-
-
 def _enable_tool(block: str, tool: str, versions: Sequence[str]) -> str:
     """If `block` is the tool's step, uncomment it once per version. Each step adds a separate directory to PATH."""
     if f"/setup-{tool}@" not in block:
@@ -163,15 +175,6 @@ def _enable_helm(block: str, installed: str) -> str:
     if tuple(map(int, number.split("."))) < _OLDEST_HELM:
         number = _SUPPORTED_HELM_3
     return _enable_tool(block, "helm", [f"v{number}"])
-
-
-def installed_tools(setup: bytes) -> tuple[str, ...]:
-    """Return the tools that a new setup action installs, such as `OpenTofu 1.11.5`."""
-    return tuple(
-        f"{tool} {version}{_VERSION_NOTES.get(tool, '')}"
-        for tool, key in _TOOL_INPUTS.items()
-        for version in re.findall(rf"(?m)^ +{key}: (.+)", setup.decode())
-    )
 
 
 def _enable_terragrunt(block: str, version: str) -> str:

@@ -1,4 +1,7 @@
-"""Build the local copy of nyl's Action."""
+"""Build the *local action*, a copy of nyl's Action for `.github/actions/nyl`, from the running installation.
+
+It stores nyl as a wheel, because discovery would treat the example project in an unpacked nyl as part of the user's.
+"""
 
 import re
 from collections.abc import Mapping
@@ -18,16 +21,6 @@ _USES_LOCAL = re.compile(rb"[.$]" + _ACTION_PATH)
 """Matches the local action's path after `./` or `$/`, which both refer to the workflow's own repository."""
 
 
-def uses_local_action(files: Mapping[str, bytes]) -> bool:
-    """Return whether any of these workflows and actions uses the local action."""
-    return any(map(_USES_LOCAL.search, files.values()))
-
-
-def may_use_local_action(files: Mapping[str, bytes]) -> bool:
-    """Like `uses_local_action`, but also accept a prefix, such as `OWNER/REPO` or the directory of a checkout."""
-    return any(re.search(_ACTION_PATH, content) for content in files.values())
-
-
 def local_action_files() -> dict[str, bytes]:
     """Return the action's files by relative path. Raises NYL-USAGE if nyl is not an installed package."""
     version, metadata = _package_metadata()
@@ -41,6 +34,16 @@ def local_action_files() -> dict[str, bytes]:
         "scripts/action_digest.py": (_ACTION_SOURCES / "action_digest.py").read_bytes(),
     }
     return {path: with_header(text) for path, text in texts.items()} | {name: wheel}
+
+
+def uses_local_action(files: Mapping[str, bytes]) -> bool:
+    """Return whether any of these workflows and actions uses the local action."""
+    return any(map(_USES_LOCAL.search, files.values()))
+
+
+def may_use_local_action(files: Mapping[str, bytes]) -> bool:
+    """Like `uses_local_action`, but also accept a prefix, such as `OWNER/REPO` or the directory of a checkout."""
+    return any(re.search(_ACTION_PATH, content) for content in files.values())
 
 
 def _package_metadata() -> tuple[str, dict[str, bytes]]:

@@ -1,4 +1,13 @@
-"""Convert the edits of an earlier release's workflows to settings."""
+"""Convert the edits in an earlier release's workflows to the [github] section of nyl.toml.
+
+Users configured those workflows by editing them, and `nyl update github` replaces them. `carry_over` keeps what it can:
+
+| Edit | Becomes |
+| --- | --- |
+| `runs-on: self-hosted` in every job | `runner = "self-hosted"` |
+| `TOKEN: ${{ secrets.API_TOKEN }}` in `env` | `secrets = ["TOKEN=API_TOKEN"]` |
+| An added step, or a value that differs between jobs | A *lost* edit, which is described to the user |
+"""
 
 import json
 import re
@@ -12,13 +21,13 @@ from nyl.core.diagnostics import NylError
 from nyl.project.config import load_config
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.existing_workflows import (
-    _at,
-    _has_command_input,
-    _jobs,
-    _load,
-    _mapping,
-    _steps,
-    _workflow_steps,
+    all_steps,
+    as_mapping,
+    has_command_input,
+    jobs_of,
+    load_workflow,
+    steps_of,
+    value_at,
 )
 
 _SECRET_OR_VARIABLE = re.compile(r"\$\{\{\s*(secrets|vars)\.(\w+)\s*\}\}")
@@ -26,15 +35,8 @@ _SETUP = "./.github/actions/nyl-setup"
 
 # The `env` entries, actions and step names that earlier releases generated. The user has added any others.
 _GENERATED_VARIABLES = (
-    "PROJECT",
-    "STAGES",
-    "COMMENT_KEY",
-    "AWAITING",
-    "OPERATION",
-    "ENVIRONMENT",
-    "UNIT",
-    "REASON",
-    "AUTHOR",
+    *("PROJECT", "STAGES", "COMMENT_KEY", "AWAITING"),
+    *("OPERATION", "ENVIRONMENT", "UNIT", "REASON", "AUTHOR"),
 )
 _GENERATED_ACTIONS = ("actions/checkout", "actions/upload-artifact", "actions/download-artifact", _SETUP)
 _OPERATION_STEPS = ("Operate", "Run the operation")
@@ -48,12 +50,11 @@ _GENERATED_STEPS = (
 
 
 def carry_over(files: Mapping[str, bytes], config: bytes) -> tuple[bytes, tuple[str, ...]]:
-    """Add the settings of an earlier release's workflows to `config`, the content of nyl.toml.
+    """Return `config`, the content of nyl.toml, with the settings from `files`, and the descriptions of lost edits.
 
-    For example, `runs-on: self-hosted` becomes `runner = "self-hosted"`. Return the new content, and a description of
-    each edit that is lost. An existing [github] section is the user's decision and is not changed.
+    An existing [github] section is the user's decision and is not changed.
     """
-    workflows = {Path(path).name: _load(content) for path, content in files.items()}
+    workflows = {Path(path).name: load_workflow(content) for path, content in files.items()}
     lost = [f"{name}: {edit}" for name, workflow in workflows.items() for edit in _edits_without_setting(workflow)]
     settings, lost_values = _settings(workflows)
     lost += lost_values
@@ -88,18 +89,18 @@ def _with_github_section(config: bytes, lines: list[str]) -> bytes:
 def _settings(workflows: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
     """Return the settings that differ from the defaults, and a description of each value that fits no setting."""
     defaults = GitHubSettings()
-    jobs = [job for workflow in workflows.values() for job in _jobs(workflow) if _steps(job)]
-    stages = str(_at(workflows, "nyl-reconcile.yml", "env", "STAGES") or "").splitlines()
-    plan_environments = _at(workflows, "nyl-plan.yml", "jobs", "plan", "strategy", "matrix", "environment")
-    schedules = _at(workflows, "nyl-verify.yml", "on", "schedule")
+    jobs = [job for workflow in workflows.values() for job in jobs_of(workflow) if steps_of(job)]
+    stages = str(value_at(workflows, "nyl-reconcile.yml", "env", "STAGES") or "").splitlines()
+    plan_environments = value_at(workflows, "nyl-plan.yml", "jobs", "plan", "strategy", "matrix", "environment")
+    schedules = value_at(workflows, "nyl-verify.yml", "on", "schedule")
     if not isinstance(schedules, list):
         schedules = []
-    nyl_steps = [step for job in jobs for step in _steps(job) if _has_command_input(step)]
+    nyl_steps = [step for job in jobs for step in steps_of(job) if has_command_input(step)]
     # Each of these becomes a setting only if all its occurrences have the same literal value.
     candidates = {
-        "runner": [_at(job, "runs-on") for job in jobs],
-        "python": [_at(step, "with", "python-version") for step in nyl_steps],
-        "verify_schedule": [_at(schedule, "cron") for schedule in schedules],
+        "runner": [value_at(job, "runs-on") for job in jobs],
+        "python": [value_at(step, "with", "python-version") for step in nyl_steps],
+        "verify_schedule": [value_at(schedule, "cron") for schedule in schedules],
     }
     settings: dict[str, Any] = {"stages": [" ".join(line.split()) for line in stages if line.strip()]}
     lost = []
@@ -122,15 +123,12 @@ def _settings(workflows: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
 
 
 def _secrets_and_variables(workflows: Mapping[str, Any]) -> tuple[dict[str, list[str]], list[str]]:
-    """Return the settings `secrets` and `variables`, and a description of each `env` entry that fits neither.
-
-    For example, `TOKEN: ${{ secrets.API_TOKEN }}` becomes the secret `TOKEN=API_TOKEN`.
-    """
+    """Return the settings `secrets` and `variables`, and a description of each `env` entry that fits neither."""
     values: dict[str, set[str]] = defaultdict(set)
     for workflow in workflows.values():
-        steps = filter(_runs_nyl_or_setup, _workflow_steps(workflow))
-        for scope in (workflow, *_jobs(workflow), *steps):
-            for name, value in _mapping(_at(scope, "env")).items():
+        steps = filter(_runs_nyl_or_setup, all_steps(workflow))
+        for scope in (workflow, *jobs_of(workflow), *steps):
+            for name, value in as_mapping(value_at(scope, "env")).items():
                 is_generated = name in _GENERATED_VARIABLES or value == "${{ github.token }}"
                 if _SECRET_OR_VARIABLE.search(str(value)) or not is_generated:
                     # Normalize the spaces, so that equal expressions count as one value.
@@ -149,20 +147,20 @@ def _secrets_and_variables(workflows: Mapping[str, Any]) -> tuple[dict[str, list
 
 def _runs_nyl_or_setup(step: Any) -> bool:
     """Return whether this is one of the steps with which an earlier release installed or ran nyl."""
-    return _has_command_input(step) or _at(step, "uses") == _SETUP or _at(step, "name") in _OPERATION_STEPS
+    return has_command_input(step) or value_at(step, "uses") == _SETUP or value_at(step, "name") in _OPERATION_STEPS
 
 
 def _edits_without_setting(workflow: Any) -> Iterator[str]:
     """Describe the user's edits that nyl.toml cannot express, such as an added step."""
     if workflow is None:
         yield "the whole file, which is not valid YAML"
-    for job in _jobs(workflow):
-        yield from (f"`{key}` of a job" for key in ("container", "services") if _at(job, key))
-        for step in _steps(job):
-            uses = str(_at(step, "uses") or "").partition("@")[0]
-            is_generated = uses in _GENERATED_ACTIONS or _at(step, "name") in _GENERATED_STEPS
-            if not is_generated and not _has_command_input(step):
-                yield f"the step `{_at(step, 'name') or uses or ' '.join(str(_at(step, 'run')).split()[:4])}`"
+    for job in jobs_of(workflow):
+        yield from (f"`{key}` of a job" for key in ("container", "services") if value_at(job, key))
+        for step in steps_of(job):
+            uses = str(value_at(step, "uses") or "").partition("@")[0]
+            is_generated = uses in _GENERATED_ACTIONS or value_at(step, "name") in _GENERATED_STEPS
+            if not is_generated and not has_command_input(step):
+                yield f"the step `{value_at(step, 'name') or uses or ' '.join(str(value_at(step, 'run')).split()[:4])}`"
             elif uses == "actions/checkout":
-                added_inputs = (key for key in _mapping(_at(step, "with")) if key != "persist-credentials")
+                added_inputs = (key for key in as_mapping(value_at(step, "with")) if key != "persist-credentials")
                 yield from (f"`{key}` of checkout" for key in added_inputs)

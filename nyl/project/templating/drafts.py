@@ -1,4 +1,12 @@
-"""Render a template with placeholders."""
+"""Render a template to a *draft*, which has a numbered placeholder for each value that YAML could misread.
+
+If `x` is `build #42`, plain Jinja renders `title: {{ x }}` as `title: build #42`, and YAML drops `#42` as a comment.
+The right escaping depends on the scalar around the value, which is known only after rendering. `Printer.instrument`
+therefore rewrites the template to print a placeholder, and to record the value in `Printer.printed` for a later pass.
+
+Some values become text before they are printed: if `x` is None, `{{ 'v' ~ x }}` prints `vNone`. `Printer` notes such a
+value when it is converted, and attaches it as a *part* to a printed string that contains its text, to be reported.
+"""
 
 import re
 from collections import deque
@@ -52,7 +60,7 @@ class Printed(Struct, frozen=True):
 
 
 class Printer:
-    """The first pass: rewrites the templates of a Jinja environment, and records the values that they print."""
+    """Rewrites the templates of a Jinja environment, and records the values that they print."""
 
     def __init__(self, environment: LimitedEnvironment, rules: ScalarRules) -> None:
         self.printed: list[Printed] = []
@@ -97,7 +105,7 @@ class Printer:
         if type(value) in (int, float):
             return text
         if isinstance(value, YamlText):
-            # The result of `to_yaml` or `native` counts as COMPUTED, because `Insertion` still has to lay it out.
+            # The result of `to_yaml` or `native` counts as COMPUTED, because it still has to be laid out.
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=()))
         if not isinstance(value, str):
             # None, a boolean or a collection. It is its own part, which is reported if it ends up inside a string.
@@ -121,9 +129,9 @@ class Printer:
         return tuple(value for written, value in self._recent_parts if written in text)
 
     def _print_yaml(self, printed: Printed, literals: tuple[Any, ...]) -> str:
-        """Print text that the template has escaped. It gets a placeholder only if `Insertion` has to check it."""
+        """Print text that the template has escaped. It gets a placeholder only if it has to be checked."""
         text = printed.text
-        # `Insertion._quoted` warns about a newline or a backslash that ends up inside quotes.
+        # A newline or a backslash causes a warning if it ends up inside quotes.
         adds_backslash = any("\\" in str(literal) for literal in literals)
         needs_check = printed.parts or adds_backslash or "\n" in text or PLACEHOLDER in text
         if not needs_check:
@@ -143,7 +151,7 @@ class Printer:
         """Print a value in a macro or another capturing block. A string cannot be escaped here, only recorded."""
         value = plain_data(self._environment.check_printable(value))
         if value is None or isinstance(value, list | dict):  # `flow_text` writes JSON, such as `null` for None
-            return str(value) if _prints_as_yaml(value) else flow_text(value)
+            return str(value) if prints_as_yaml(value) else flow_text(value)
         is_data = origin == TextOrigin.DATA and value not in literals
         if isinstance(value, str) and is_data and _FRAGILE.search(value):
             first_line = value.strip().partition("\n")[0]
@@ -234,10 +242,10 @@ def _apply_filter(node: nodes.Node, name: str, *arguments: Any) -> nodes.Filter:
     return nodes.Filter(node, name, list(map(nodes.Const, arguments)), [], None, None, lineno=node.lineno)
 
 
-def _prints_as_yaml(value: Any) -> bool:
+def prints_as_yaml(value: Any) -> bool:
     """Return whether Python's text for a value is also YAML for the same value, as in `['a', 1]`."""
     if isinstance(value, dict):
-        return _prints_as_yaml([*value, *value.values()])
+        return prints_as_yaml([*value, *value.values()])
     if isinstance(value, list):
-        return all(map(_prints_as_yaml, value))
+        return all(map(prints_as_yaml, value))
     return value is not None and "\\" not in repr(value)

@@ -1,21 +1,17 @@
-"""Keep the values that a template prints from being misread as YAML.
+"""Insert the values that a template printed into its *draft*, which has placeholders for them, as valid YAML.
 
-If `x` is `build #42`, plain Jinja renders `title: {{ x }}` as `title: build #42`, and YAML drops `#42` as a comment.
-The right escaping depends on the scalar around the value, which is known only after rendering. So there are two passes:
+`Insertion` finds the scalar around each placeholder, and escapes the value for it:
 
-1. `Printer` rewrites the template to print a numbered placeholder for each risky value. The result is the *draft*.
-2. `Insertion` finds the scalar around each placeholder, and inserts the value: `title: "build #42"`.
+| Scalar | Template | Value of `x` | Result |
+| --- | --- | --- | --- |
+| Plain | `a: {{ x }}` | `build #42` | `a: "build #42"` |
+| Plain | `a: {{ x }}` | The string `[b, c]` | `a: [b, c]` and a warning, because it may be intended as YAML |
+| Quoted | `a: '{{ x }}'` | `it's` | `a: "it's"` |
+| Quoted | `a: '{{ x | native }}'` | The list `[1, 2]` | `a: [1, 2]` |
+| Quoted | `a: 'v{{ x }}'` | None | The error "null is inserted into a string" |
+| Block | The same in a block after `|` or `>` | Several lines | The lines, indented like the block |
 
-A value that may be intended as YAML, such as the string `[a, b]`, is inserted as it is, with a warning.
-
-Some values become text before they are printed: if `x` is None, `{{ 'v' ~ x }}` prints `vNone`. `Printer` notes such a
-value when it is converted, and attaches it as a *part* to a printed string that contains its text. `Insertion` then
-reports the part, here as "null is inserted into a string".
-
-`| to_yaml` returns a `YamlText`, a string that keeps the original data in `value`. `| native` returns its subclass
-`NativeText`, which also replaces the quotes around it: `a: '{{ [1, 2] | native }}'` gives `a: [1, 2]`.
-
-*Plain* scalars have no quotes, *block* scalars start with `|` or `>`, and *flow* style is inside `[...]` or `{...}`.
+`to_yaml` and `native` return a `YamlText`, which has the original data in `value`. *Flow* style is inside `[]` or `{}`.
 """
 
 import re
@@ -27,7 +23,7 @@ import yaml
 
 from nyl.core.yaml.scalars import ScalarRules, StrictRules, changes_type, loses_spelling
 from nyl.core.yaml.spans import PLACEHOLDER, Span, flow_text, line_prefix, scan_spans
-from nyl.project.templating.drafts import PLACEHOLDERS, Printed, TextOrigin, _prints_as_yaml
+from nyl.project.templating.drafts import PLACEHOLDERS, Printed, TextOrigin, prints_as_yaml
 from nyl.project.templating.problems import ValueProblem
 from nyl.project.templating.yaml_filters import NativeText, YamlText
 from nyl.project.units import REFERENCE_KEYS
@@ -44,7 +40,7 @@ _REFERENCE_FIX = (
 
 
 class Insertion:
-    """The second pass: turns a draft into the final `text`, and collects `problems` with the draft's line numbers.
+    """Turns a draft into the final `text`, and collects `problems` with the draft's line numbers.
 
     `rules` determine how the text will be parsed. `raw_hint` is the advice for keeping `{{` as literal text.
     In the methods, `source` is one scalar of the draft, and `values` belong to its placeholders.
@@ -222,7 +218,7 @@ class Insertion:
             self.problems.append(ValueProblem(line, "null is inserted into a string", fix, is_error=True))
         elif _PYTHON_NOTATION.search(str(part)):
             reason = f"a {'mapping' if isinstance(part, dict) else 'list'} is inserted into a string"
-            is_valid = may_be_yaml and _prints_as_yaml(part)
+            is_valid = may_be_yaml and prints_as_yaml(part)
             fix = f"{native_fix or 'use `| tojson` or `| join`'}; {self._raw_hint}"
             if isinstance(part, dict) and not REFERENCE_KEYS.isdisjoint(part):
                 reason = "a reference is inserted into a string"

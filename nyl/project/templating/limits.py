@@ -1,11 +1,10 @@
-"""The Jinja sandbox with nyl's filters and limits, so that a mistake or a hostile change cannot hang a run.
+"""The Jinja sandbox with limits, so that a mistake or a hostile change cannot hang a run.
 
 Jinja's own sandbox only blocks access to Python. `LimitedEnvironment` adds three limits:
 
 * Time, measured in *steps*. A loop iteration or call costs one step. Large inputs and results are *charged* extra.
 * Memory: the total size of the computed values.
-* The size of one value. An operation such as `'x' * 10**9` could exhaust memory in a single step, so the size of its
-  result is estimated before it runs.
+* The size of one value, which `size_estimates` checks before an operation such as `'x' * 10**9` runs.
 
 Parse a template, pass the tree to `limited`, compile it, and render it with `run`.
 """
@@ -22,10 +21,10 @@ from jinja2.sandbox import ImmutableSandboxedEnvironment
 from nyl.project.templating.size_estimates import (
     MAX_SIZE,
     TemplateLimitExceeded,
-    _check_growth,
-    _check_power,
-    _check_product,
-    _too_large,
+    check_growth,
+    check_power,
+    check_product,
+    too_large,
 )
 from nyl.project.templating.yaml_filters import FILTERS
 
@@ -110,18 +109,18 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
                 # Estimating the size would consume an iterator before `join` reads it.
                 args = tuple(map(self._materialize, args))
                 arguments = args
-            _check_growth(method.__name__, subject, arguments)
+            check_growth(method.__name__, subject, arguments)
         return self._charge_result(super().call(context, obj, *args, **kwargs))
 
     def call_binop(self, context: Any, operator: str, left: Any, right: Any) -> Any:
         """Evaluate an intercepted operator, within the limits."""
         if operator == "*":
-            _check_product(left, right)
+            check_product(left, right)
         elif operator == "**":
-            _check_power(left, right)
+            check_power(left, right)
         elif operator == "%" and isinstance(left, str | bytes):
             self._charge_inputs((right,))
-            _check_growth("%", left, right if isinstance(right, tuple) else (right,))
+            check_growth("%", left, right if isinstance(right, tuple) else (right,))
         return self._charge_result(super().call_binop(context, operator, left, right))
 
     def getitem(self, obj: Any, argument: Any) -> Any:
@@ -159,7 +158,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
             value_index = 1 if hasattr(function, "jinja_pass_arg") else 0
             value = args[value_index] if len(args) > value_index else None
             parameters = args[value_index + 1 :]
-            _check_growth("%" if name == "format" else name, value, (*parameters, *kwargs.values()))
+            check_growth("%" if name == "format" else name, value, (*parameters, *kwargs.values()))
             if name == "sum":
                 # `sum(attribute, start=[])` adds lists. It copies the result for each item, which takes quadratic time.
                 start = parameters[1] if len(parameters) > 1 else kwargs.get("start", 0)
@@ -186,7 +185,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
             items = [self.getitem(item, attribute) for item in items]
         self._charge_inputs((items,))
         texts = [str(item) for item in items]
-        _check_growth("join", str(separator), (texts,))
+        check_growth("join", str(separator), (texts,))
         return str(self._charge_result(str(separator).join(texts)))
 
     def _materialize(self, value: Any) -> Any:
@@ -224,7 +223,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         """Charge steps in proportion to a computed value's length, count its memory, and return it."""
         if isinstance(value, str | bytes | list | tuple | dict | set):
             if len(value) > MAX_SIZE:
-                raise _too_large()
+                raise too_large()
             self._add_steps(len(value) // _RESULT_LENGTH_PER_STEP)
             self.allocate(value)
         return value
@@ -259,9 +258,9 @@ def _step_cost(value: Any) -> int:
     A shared value counts once per occurrence, because each occurrence is printed, compared and copied.
     """
     size = value_count = 0
-    pending = [value]
-    while pending:
-        item = pending.pop()
+    queue = [value]
+    while queue:
+        item = queue.pop()
         value_count += 1
         kind = item.__class__
         if kind in _NUMBERS:
@@ -270,11 +269,11 @@ def _step_cost(value: Any) -> int:
             size += len(item)
         elif kind in _MAPPINGS:
             size += 2 * len(item)  # a key and a value per entry
-            pending.extend(item)
-            pending.extend(item.values())
+            queue.extend(item)
+            queue.extend(item.values())
         elif kind in _LISTS:
             size += len(item)
-            pending.extend(item)
+            queue.extend(item)
         if size > MAX_SIZE:
-            raise _too_large()
+            raise too_large()
     return value_count // _SCANNED_VALUES_PER_STEP + size // _SCANNED_CHARACTERS_PER_STEP

@@ -1,4 +1,8 @@
-"""Reject an operation whose result would be too large."""
+"""Reject a template's operation before it runs, if its result would be too large.
+
+`'x' * 10**9` and `'x'.center(10**9)` could exhaust memory in a single step. `check_product` and `check_power` cover the
+operators. `check_growth` covers string methods and filters, with one of the `_ESTIMATORS`, which may overestimate.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -20,7 +24,22 @@ class TemplateLimitExceeded(Exception):
     """A template exceeded a resource limit."""
 
 
-def _check_growth(function: str, subject: Any, arguments: Iterable[Any]) -> None:
+def check_product(left: Any, right: Any) -> None:
+    """Raise TemplateLimitExceeded if a product would be too large."""
+    for value, times in ((left, right), (right, left)):
+        if isinstance(value, str | bytes | list | tuple) and isinstance(times, int) and len(value) * times > MAX_SIZE:
+            raise too_large()
+    if isinstance(left, int) and isinstance(right, int) and left.bit_length() + right.bit_length() > _MAX_BITS:
+        raise TemplateLimitExceeded(f"an integer has more than {_MAX_BITS:,} bits")
+
+
+def check_power(base: Any, exponent: Any) -> None:
+    """Raise TemplateLimitExceeded if a power would be too large."""
+    if isinstance(base, int) and isinstance(exponent, int) and base.bit_length() * abs(exponent) > _MAX_BITS:
+        raise TemplateLimitExceeded(f"an integer has more than {_MAX_BITS:,} bits")
+
+
+def check_growth(function: str, subject: Any, arguments: Iterable[Any]) -> None:
     """Raise TemplateLimitExceeded if a string operation's result would be too large.
 
     `function` is `%` or the name of a string method or filter. Pass `%` for the `format` filter, which differs from
@@ -35,7 +54,12 @@ def _check_growth(function: str, subject: Any, arguments: Iterable[Any]) -> None
     if estimates_from_text:
         subject = _text(subject)
     if estimate(subject, list(arguments)) > MAX_SIZE:
-        raise _too_large()
+        raise too_large()
+
+
+def too_large() -> TemplateLimitExceeded:
+    """Return the error for a value that exceeds MAX_SIZE."""
+    return TemplateLimitExceeded(f"a value has more than {MAX_SIZE:,} characters or items")
 
 
 def _check_arguments(values: Iterable[Any]) -> None:
@@ -148,22 +172,3 @@ def _max_number(values: Iterable[Any]) -> int:
 
 def _is_container(value: Any) -> bool:
     return isinstance(value, list | tuple | Mapping)
-
-
-def _too_large() -> TemplateLimitExceeded:
-    return TemplateLimitExceeded(f"a value has more than {MAX_SIZE:,} characters or items")
-
-
-def _check_product(left: Any, right: Any) -> None:
-    """Raise TemplateLimitExceeded if a product would be too large."""
-    for value, times in ((left, right), (right, left)):
-        if isinstance(value, str | bytes | list | tuple) and isinstance(times, int) and len(value) * times > MAX_SIZE:
-            raise _too_large()
-    if isinstance(left, int) and isinstance(right, int) and left.bit_length() + right.bit_length() > _MAX_BITS:
-        raise TemplateLimitExceeded(f"an integer has more than {_MAX_BITS:,} bits")
-
-
-def _check_power(base: Any, exponent: Any) -> None:
-    """Raise TemplateLimitExceeded if a power would be too large."""
-    if isinstance(base, int) and isinstance(exponent, int) and base.bit_length() * abs(exponent) > _MAX_BITS:
-        raise TemplateLimitExceeded(f"an integer has more than {_MAX_BITS:,} bits")

@@ -1,4 +1,4 @@
-"""nyl's Jinja filters."""
+"""The filters that nyl adds to Jinja: `to_yaml`, `native`, `b64encode` and `quote`. They accept only JSON data."""
 
 import base64
 import math

@@ -1,4 +1,11 @@
-"""Compare a Command's spec.files with the files that its steps name."""
+"""Compare a Command's `spec.files` with the files that its steps name.
+
+    command: [./deploy.sh, sql/schema.sql]
+    files: [deploy.sh]
+
+An edit of `sql/schema.sql` would not run this unit again, so `check_declared_files` warns about it. With
+`checkout: files`, it adds that file to the unit's checkout. `source` is the commit, with the files of `spec.files`.
+"""
 
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -19,7 +26,7 @@ from nyl.units.inputs import DeclaredSource, DiscoveredInputs, literal_glob
 from nyl.units.source_tree import submodule_of
 
 
-def _check_inputs(spec: Mapping[str, Any], source: DeclaredSource, _project: DeclaredSource) -> DiscoveredInputs:
+def check_declared_files(spec: Mapping[str, Any], source: DeclaredSource, _project: DeclaredSource) -> DiscoveredInputs:
     """Return warnings about `spec.files`, and the extra files for `checkout: files`. Raises NYL-SOURCE-INPUT."""
     directory = _working_directory(spec.get("workingDir", "."), source)
     declared = source.files
@@ -103,7 +110,7 @@ def _working_directory(declared: str, source: DeclaredSource) -> str:
 def _symlink_warnings(source: DeclaredSource, declared: frozenset[str]) -> Iterator[Diagnostic]:
     """Warn about declared symlinks whose targets are not declared. Raises NYL-SOURCE-INPUT."""
     tree = source.tree
-    links = source.tree.entries.links
+    links = tree.entries.links
     for link in sorted(path for path in declared if path in links and links[path].is_symlink):
         resolved = tree.resolve(link)
         name = _relative_to_project(source, link)
@@ -113,7 +120,7 @@ def _symlink_warnings(source: DeclaredSource, declared: frozenset[str]) -> Itera
                 f"The input file {name} is a symlink that points outside the repository or forms a loop.",
                 f"correct the symlink, or exclude it by adding '!{literal_glob(name)}' to `spec.files`",
             )
-        file = tracked_file(source.tree, resolved.path)
+        file = tracked_file(tree, resolved.path)
         targets = [file] if file else tree.files(resolved.path)
         if not declared.issuperset(targets):
             yield _unlisted_warning(source, f"The symlink {name} points to", [file or resolved.path])

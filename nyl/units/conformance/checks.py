@@ -106,7 +106,7 @@ def _inject_faults(
             if fault is ToolFault.MISSING and program in tested_programs:
                 continue  # An earlier call has already tested that this program cannot be started.
             with open_sandbox() as sandbox:
-                trace = sandbox.with_mishap(step.ask, fault, call_number)  # Runs the step with the fault.
+                trace = sandbox.with_fault(step.ask, fault, call_number)
                 if trace.tool is None:
                     return problems  # The step makes fewer calls, so all of them have been tested.
                 errors = _check_response(test, step, trace, sandbox)

@@ -3,15 +3,15 @@
 For example, a driver must not report success if the second tool that its `execute` starts is killed:
 
     with Trial(checkout).copied() as trial:
-        trace = trial.with_mishap(lambda context: driver.execute(unit, context), ToolFault.KILLED, at=2)
+        trace = trial.with_fault(lambda context: driver.execute(unit, context), ToolFault.KILLED, at=2)
     assert not isinstance(trace.answer, Succeeded)
 
 An *operation* is a method of the driver, such as `execute`, and a *tool* is a program that it starts with
 `context.run`. `trial_steps` lists a driver's operations, and a `Trial` runs one of them in three ways:
 
-    run           normally, and reports if the driver starts a process or prints without using its context
-    cancelled     in a run that is already cancelled
-    with_mishap   with a `ToolFault`, the `mishap`, injected into one tool call
+    run          normally, and reports if the driver starts a process or prints without using its context
+    cancelled    in a run that is already cancelled
+    with_fault   with a `ToolFault` injected into one tool call
 """
 
 import contextlib
@@ -92,7 +92,7 @@ class TrialContext(UnitContext):
         super().__post_init__()
         self.sink = self.shown.append
 
-    def seconds_after_mishap(self) -> float:
+    def seconds_after_fault(self) -> float:
         """Return the seconds since the faulty call returned, or 0 if no fault was injected."""
         return 0.0 if self._fault_time is None else time.monotonic() - self._fault_time
 
@@ -218,20 +218,20 @@ class Trial(Struct, frozen=True):
             return [f"raises {type(error).__name__} {when}: {error}"]
         return [] if isinstance(outcome, outcomes) else [f"returns {outcome!r} instead of an outcome {when}"]
 
-    def with_mishap(self, act: Callable[[TrialContext], object], mishap: ToolFault, at: int) -> FaultTrace:
+    def with_fault(self, act: Callable[[TrialContext], object], fault: ToolFault, at: int) -> FaultTrace:
         """Run an operation with a fault injected into tool call number `at`."""
         outcome = None
         error = None
         with private_folder() as temporary, monitor_activity():
             context = self._context(temporary)
-            context.mishap = mishap
+            context.mishap = fault
             context.at = at
             try:
                 outcome = act(context)
             except Exception as raised:
                 error = raised
             tool = context.started[at - 1] if len(context.started) >= at else None
-            return FaultTrace(answer=outcome, error=error, tool=tool, seconds=context.seconds_after_mishap())
+            return FaultTrace(answer=outcome, error=error, tool=tool, seconds=context.seconds_after_fault())
 
 
 def trial_steps(driver: Driver, unit: ResolvedUnit, receipt: ReceiptFacts) -> Iterator[TrialStep]:

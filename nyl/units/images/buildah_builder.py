@@ -1,4 +1,8 @@
-"""Build and push an image with buildah."""
+"""Build and push an image with buildah, which needs no daemon. Its own configuration selects storage and isolation.
+
+For two platforms, `Buildah.push` runs `buildah build` twice. Unless the registry already has the resulting images, it
+combines them in an index and pushes that. Finally, it removes the local images with `buildah rmi`.
+"""
 
 import re
 import secrets
@@ -8,7 +12,7 @@ from pathlib import Path
 
 from nyl.core.canonical import is_digest
 from nyl.core.tool_result import NOT_ON_PATH
-from nyl.units.images.builders import ImageBuildJob, PushedImage, _builder_failure
+from nyl.units.images.builders import ImageBuildJob, PushedImage, failure_of
 from nyl.units.images.dates import EPOCH_VARIABLE
 from nyl.units.outcomes import Failed, FailureCategory, Uncertain
 
@@ -26,19 +30,15 @@ class _BuildError(Exception):
 
 
 class Buildah:
-    """Builds each platform separately, combines them in an index if there are several, and pushes the result."""
+    """The `Builder` for `spec.builder.tool: buildah`."""
 
     def push(self, job: ImageBuildJob) -> PushedImage | Failed | Uncertain:
         """Build an image and push it under the job's tag, unless the registry already has it."""
         version = job.context.run([_BUILDAH, "--version"], capture_stdout=True)
         if version.missing:
-            return Failed(
-                FailureCategory.START,
-                retryable=True,
-                message=f"buildah {NOT_ON_PATH}; install it, or set `spec.builder.tool: buildx`",
-                started=False,
-            )
-        failure = _builder_failure("buildah --version", version, job.unit, started=False)
+            message = f"buildah {NOT_ON_PATH}; install it, or set `spec.builder.tool: buildx`"
+            return Failed(FailureCategory.START, retryable=True, message=message, started=False)
+        failure = failure_of("buildah --version", version, job.unit, started=False)
         if failure is not None:
             return failure
         try:
@@ -56,11 +56,8 @@ class Buildah:
         _run_buildah(job, "build", *buildah_options(job, platform, file), "--tag", name, str(job.staged.context))
         image = read_digest(file)
         if image is None or not is_digest(image):
-            raise _BuildError(
-                Failed(
-                    FailureCategory.OUTPUTS, retryable=True, message="buildah build wrote no image id", started=False
-                )
-            )
+            message = "buildah build wrote no image id"
+            raise _BuildError(Failed(FailureCategory.OUTPUTS, retryable=True, message=message, started=False))
         return image
 
     def _existing_digest(self, job: ImageBuildJob, image_ids: list[str]) -> str | None:
@@ -126,7 +123,7 @@ def _run_buildah(job: ImageBuildJob, *words: str) -> None:
     subcommand = words[:2] if words[0] == "manifest" else words[:1]
     # Recent versions of buildah read this variable, and reject it in combination with --timestamp.
     result = job.context.run([_BUILDAH, *words], variables={EPOCH_VARIABLE: ""}, cwd=job.context.temporary)
-    failure = _builder_failure(" ".join([_BUILDAH, *subcommand]), result, job.unit, started="push" in subcommand)
+    failure = failure_of(" ".join([_BUILDAH, *subcommand]), result, job.unit, started="push" in subcommand)
     if failure is not None:
         raise _BuildError(failure)
 
@@ -156,10 +153,8 @@ def _temporary_names(job: ImageBuildJob) -> Iterator[dict[str, str | None]]:
         raise
     removed = job.context.run([_BUILDAH, "rmi", *names], capture_stdout=True)
     was_killed_externally = removed.signal is not None and not (removed.cancelled or removed.timed_out)
-    if was_killed_externally:
-        failure = _builder_failure("buildah rmi", removed, job.unit, started=True)
-        if failure is not None:
-            raise _BuildError(failure)
+    if was_killed_externally and (failure := failure_of("buildah rmi", removed, job.unit, started=True)):
+        raise _BuildError(failure)
     if removed.exit_code != 0 and not removed.cancelled:
         job.context.warn(
             f"Temporary images could not be removed from buildah's storage: {', '.join(names)}.",

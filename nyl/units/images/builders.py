@@ -1,16 +1,7 @@
-"""Build an image and push it, with buildah or `docker buildx build`.
+"""The interface of the two image builders, buildah and `docker buildx`.
 
-A caller takes two steps:
-
-1. `stage` copies the build contexts and the Dockerfile to a temporary directory. The copy has exactly the files in the
-   execution key and the directories that are not ignored, with modes that do not depend on the umask.
-2. `Buildah.push` or `Buildx.push` builds the `ImageBuildJob` for that copy, and pushes the image.
-
-buildah needs no daemon, and its own configuration selects storage and isolation. buildx uses the builder instance that
-the user selected. A build or push is safe to repeat, so every failure is retryable.
-
-`job.context` and parameters named `context` are the unit's `ExecutionContext`. `spec.context` and `staged.context` are
-the Docker build context.
+The caller stages the build's files, describes the build in an `ImageBuildJob`, and passes that to `Builder.push`.
+A build or push is safe to repeat, so every failure is retryable.
 """
 
 import re
@@ -114,19 +105,19 @@ def _declared_arguments(dockerfile: Path) -> set[str]:
     return {word.partition("=")[0] for declaration in declarations for word in declaration.split()}
 
 
-def _builder_failure(what: str, result: ToolResult, unit: ResolvedUnit, *, started: bool) -> Failed | Uncertain | None:
-    """Return the outcome for the builder command `what`, or None if it succeeded.
+def failure_of(command: str, result: ToolResult, unit: ResolvedUnit, *, started: bool) -> Failed | Uncertain | None:
+    """Return the outcome of a builder's command, such as `buildah push`, or None if it succeeded.
 
     The outcome is `Failed` if the command could not start or exited with an error, and `Uncertain` if it timed out, was
     cancelled or was killed. Pass `started=True` if the registry may already have changed when the command fails.
     """
-    why_unfinished = interruption_reason(what, result, unit.timeout)
+    why_unfinished = interruption_reason(command, result, unit.timeout)
     if why_unfinished is not None:
         if result.start_error is not None:
             return Failed(FailureCategory.START, retryable=True, message=why_unfinished, started=False)
         return Uncertain(why_unfinished + timeout_advice(result))
     if result.exit_code != 0:
         detail = f": {result.last_line}" if result.last_line else ""
-        message = f"{what} exited with code {result.exit_code}{detail}"
+        message = f"{command} exited with code {result.exit_code}{detail}"
         return Failed(FailureCategory.EXECUTION, retryable=True, message=message, started=started)
     return None

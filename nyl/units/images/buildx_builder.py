@@ -1,4 +1,8 @@
-"""Build and push an image with buildx."""
+"""Build and push an image with `docker buildx build`, on the builder instance that the user has selected.
+
+One command builds and pushes all platforms, and writes the image's digest to a metadata file. With `--reapply`, it also
+pulls the base images and bypasses the cache.
+"""
 
 import json
 import re
@@ -9,7 +13,7 @@ from pathlib import Path
 from nyl.core.canonical import is_digest
 from nyl.core.structs import replace
 from nyl.core.tool_result import NOT_ON_PATH, ToolResult
-from nyl.units.images.builders import ImageBuildJob, PushedImage, _builder_failure
+from nyl.units.images.builders import ImageBuildJob, PushedImage, failure_of
 from nyl.units.images.credentials import docker_directory
 from nyl.units.images.dates import EPOCH_VARIABLE
 from nyl.units.outcomes import Failed, FailureCategory, Uncertain
@@ -28,22 +32,18 @@ _PULL_FAILED = re.compile(r"> \[[^]]*internal\] load metadata for (\S+):$")
 
 
 class Buildx:
-    """Builds and pushes all platforms with one command."""
+    """The `Builder` for `spec.builder.tool: buildx`."""
 
     def push(self, job: ImageBuildJob) -> PushedImage | Failed | Uncertain:
         """Build an image and push it under the job's tag."""
         version = job.context.run([*_BUILDX, "version"], capture_stdout=True)
-        failure = _builder_failure("docker buildx version", version, job.unit, started=False)
+        failure = failure_of("docker buildx version", version, job.unit, started=False)
         if isinstance(failure, Uncertain):
             return failure
         if version.exit_code != 0:
             problem = NOT_ON_PATH if version.missing else "has no buildx plugin"
-            return Failed(
-                FailureCategory.START,
-                retryable=True,
-                message=f"docker {problem}; install Docker with the buildx plugin, or set `spec.builder.tool: buildah`",
-                started=False,
-            )
+            message = f"docker {problem}; install Docker with the buildx plugin, or set `spec.builder.tool: buildah`"
+            return Failed(FailureCategory.START, retryable=True, message=message, started=False)
         versions = {"buildx": _parse_buildx_version(version.stdout)}
         _warn_if_cache_is_ignored(job)
         failure = _build_with_buildx(job)
@@ -81,31 +81,6 @@ def buildx_options(job: ImageBuildJob, *, push: bool) -> list[str]:
     ]
 
 
-def _parse_buildx_version(output: bytes) -> str:
-    """Parse `github.com/docker/buildx v0.19.0 …`."""
-    words = output.decode(errors="replace").split()
-    return words[1] if len(words) > 1 else "unknown"
-
-
-def _warn_if_cache_is_ignored(job: ImageBuildJob) -> None:
-    """buildx silently skips a GitHub Actions cache for which it has no token or URL."""
-    variables = job.context.variables
-    for cache in (*job.spec.cache_from, *job.spec.cache_to):
-        # For example, `type=gha,scope=web`.
-        options = {name.lower(): value for name, _, value in (part.partition("=") for part in cache.split(","))}
-        has_token = options.get("token") or variables.get("ACTIONS_RUNTIME_TOKEN")
-        url_option = options.get("url") or options.get("url_v2")
-        has_url = url_option or variables.get("ACTIONS_RESULTS_URL") or variables.get("ACTIONS_CACHE_URL")
-        if options.get("type") == "gha" and not (has_token and has_url):
-            job.context.warn(
-                f"buildx ignores the `type=gha` cache of {job.unit.name}, because the unit does not receive "
-                "ACTIONS_RUNTIME_TOKEN and ACTIONS_RESULTS_URL.",
-                "add `ACTIONS_*` to `spec.env.optional`, and export these variables in an earlier workflow step, "
-                "for example with crazy-max/ghaction-github-runtime",
-            )
-            return
-
-
 def _build_with_buildx(job: ImageBuildJob) -> Failed | Uncertain | None:
     result = _build_with_newest_bases(job) if job.is_forced else _run_buildx(job)
     # buildx prints hints and links after its error.
@@ -114,7 +89,7 @@ def _build_with_buildx(job: ImageBuildJob) -> Failed | Uncertain | None:
         if re.search(pattern, reason):
             reason = f"{reason.rstrip('.')}; {fix}"
     # One command builds and pushes, and its exit code does not show which of the two failed.
-    return _builder_failure("docker buildx build", replace(result, last_line=reason), job.unit, started=True)
+    return failure_of("docker buildx build", replace(result, last_line=reason), job.unit, started=True)
 
 
 def _build_with_newest_bases(job: ImageBuildJob) -> ToolResult:
@@ -139,6 +114,31 @@ def _run_buildx(job: ImageBuildJob, *options: str) -> ToolResult:
     if job.wants_epoch:
         variables[EPOCH_VARIABLE] = str(job.epoch)
     return job.context.run(argv, variables=variables, cwd=job.context.temporary)
+
+
+def _parse_buildx_version(output: bytes) -> str:
+    """Parse `github.com/docker/buildx v0.19.0 …`."""
+    words = output.decode(errors="replace").split()
+    return words[1] if len(words) > 1 else "unknown"
+
+
+def _warn_if_cache_is_ignored(job: ImageBuildJob) -> None:
+    """buildx silently skips a GitHub Actions cache for which it has no token or URL."""
+    variables = job.context.variables
+    for cache in (*job.spec.cache_from, *job.spec.cache_to):
+        # For example, `type=gha,scope=web`.
+        options = {name.lower(): value for name, _, value in (part.partition("=") for part in cache.split(","))}
+        has_token = options.get("token") or variables.get("ACTIONS_RUNTIME_TOKEN")
+        url_option = options.get("url") or options.get("url_v2")
+        has_url = url_option or variables.get("ACTIONS_RESULTS_URL") or variables.get("ACTIONS_CACHE_URL")
+        if options.get("type") == "gha" and not (has_token and has_url):
+            job.context.warn(
+                f"buildx ignores the `type=gha` cache of {job.unit.name}, because the unit does not receive "
+                "ACTIONS_RUNTIME_TOKEN and ACTIONS_RESULTS_URL.",
+                "add `ACTIONS_*` to `spec.env.optional`, and export these variables in an earlier workflow step, "
+                "for example with crazy-max/ghaction-github-runtime",
+            )
+            return
 
 
 def _metadata_file(job: ImageBuildJob) -> Path:

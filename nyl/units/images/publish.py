@@ -1,17 +1,14 @@
-"""Execute and verify an OciImage unit: reuse or build its image, and set its tags.
+"""Execute and verify an OciImage unit.
 
-A unit with `tags: [1.0-dev]` in the environment `dev` gives its image four kinds of tags:
+`publish_image` looks for an image with the unit's *key tag*, which is derived from its execution key:
 
-    key tag           nyl-<16 hex digits>    From the execution key. A later run finds the image and skips the build.
-    shared key tag    nyl-<16 hex digits>    The same, but with `dev` left out of the tags. `prod` finds the image by
-                                             it, although its `tags: [1.0-prod]` give it another execution key.
-    digest tag        nyl-sha256-<digest>    Never moves, so garbage collection keeps an image that loses other tags.
-    spec tag          1.0-dev                From `spec.tags`.
+| The registry has | nyl then |
+| --- | --- |
+| A complete image for the right platform | Reuses it, even if another environment built it |
+| The same, but an operator passed `--reapply` | Builds without the cache |
+| No such image | Builds |
 
-`publish_image` looks up the unit's earlier images, reuses one of them or builds, and then sets the digest tags, the key
-tags and the spec tags, in that order. `verify_image` checks later that the image still exists.
-
-An `ImageManifest` stands for an image in the registry. For several platforms, it is an *index* of their images.
+It then sets the image's tags, and returns its artifact. `verify_image` checks later that the image still exists.
 """
 
 import platform
@@ -45,19 +42,17 @@ from nyl.units.images.registry import ImageManifest, Registry
 from nyl.units.images.spec import BUILDAH, BUILDX, ImageRepository, ImageSpec, image_spec
 from nyl.units.images.staged_inputs import StagingFailed, missing_ignore_file, stage
 from nyl.units.images.tagging import (
-    _Interrupted,
-    _is_intact,
-    _protect_replaced_image,
-    _receipt_digests,
-    _set_digest_tags,
-    _set_key_tags,
-    _set_spec_tags,
-    _skipped_tags,
-    _stored_images,
-    _StoredImages,
-    _TagConflict,
+    StoredImages,
+    TagConflict,
+    TaggingInterrupted,
     digest_tag,
+    is_complete,
     key_tag,
+    receipt_digests,
+    set_nyl_tags,
+    set_spec_tags,
+    skipped_tags,
+    stored_images,
 )
 from nyl.units.images.tls_configuration import tls_settings
 from nyl.units.images.transport import ConnectionOptions, RegistryDenied, RegistryError
@@ -79,12 +74,12 @@ def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
     may_have_pushed = False
     try:
         with _open_registry(spec, context) as access:
-            stored = _stored_images(unit, context, access.registry)
+            stored = stored_images(unit, context, access.registry)
             may_have_pushed = True
             return _publish(unit, spec, context, access, stored)
-    except _TagConflict as error:
+    except TagConflict as error:
         return Failed(FailureCategory.EXECUTION, retryable=True, message=str(error))
-    except _Interrupted as error:
+    except TaggingInterrupted as error:
         return Uncertain(str(error))
     except (CredentialsUnfit, RegistryError) as error:
         return replace(_registry_failure(error), started=may_have_pushed)
@@ -100,7 +95,7 @@ def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
 def verify_image(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
     """Check that the registry still has the receipt's image for every platform."""
     spec = image_spec(unit.spec)
-    digests = _receipt_digests(receipt)
+    digests = receipt_digests(receipt)
     if not digests:
         return Failed(FailureCategory.EXECUTION, retryable=False, message="the unit's receipt has no image artifact")
     try:
@@ -118,7 +113,7 @@ def verify_image(unit: ResolvedUnit, context: ExecutionContext, receipt: Receipt
 
 
 def _publish(
-    unit: ResolvedUnit, spec: ImageSpec, context: ExecutionContext, access: _Access, stored: _StoredImages
+    unit: ResolvedUnit, spec: ImageSpec, context: ExecutionContext, access: _Access, stored: StoredImages
 ) -> Outcome:
     registry = access.registry
     tag = key_tag(context.execution_key)
@@ -133,21 +128,15 @@ def _publish(
     manifest = registry.manifest(pushed.digest)
     if manifest is None:
         raise RegistryError(f"image {pushed.digest} was pushed, but was not found in {registry.repository.host}")
-    skipped = _skipped_tags(spec, context)
+    skipped = skipped_tags(spec, context)
     artifact = _artifact(spec, manifest, registry, tag, skipped)
-
-    _set_digest_tags(manifest, registry)
-    for image in stored.intact:
-        if image != manifest:
-            _protect_replaced_image(image, registry, context)
-    _set_key_tags(unit, manifest, stored, registry, context, is_reused=reused is not None)
-    _set_spec_tags(unit, spec, manifest, stored, registry, context, skipped)
-
+    set_nyl_tags(unit, manifest, stored, registry, context, is_reused=reused is not None)
+    set_spec_tags(unit, spec, manifest, stored, registry, context, skipped)
     previous_artifact = context.receipt.artifacts.get(ARTIFACT, {})
     return Succeeded(artifacts={ARTIFACT: with_earlier_tags(artifact, previous_artifact)}, versions=pushed.versions)
 
 
-def _reusable_image(stored: _StoredImages, spec: ImageSpec, registry: Registry) -> ImageManifest | None:
+def _reusable_image(stored: StoredImages, spec: ImageSpec, registry: Registry) -> ImageManifest | None:
     """Prefer the environment's own image, so that a rollback deploys the digest that it ran before."""
     for image in (stored.by_key_tag, stored.by_shared_key_tag):
         if image and image in stored.intact and _matches_platform(image, spec, registry):
@@ -170,7 +159,7 @@ def _build(
     if by_key_tag:
         # A push to the key tag would fail if tags are immutable, and could take the earlier image's only tag.
         tag += f"-{secrets.token_hex(4)}"
-        if _is_intact(by_key_tag, access.registry):
+        if is_complete(by_key_tag, access.registry):
             earlier_digest = by_key_tag.digest
     epoch = build_epoch(spec, context)
     staged = stage(spec, context)
@@ -204,7 +193,7 @@ def _is_rebuild_forced(receipt: ReceiptFacts, own_key_tag: str, *, is_intact: bo
     nyl sets `receipt.drifted` both for `--reapply` and to repair drift, which here is a deleted image. `is_intact`
     tells them apart: if the registry still has the receipt's image, there is nothing to repair.
     """
-    if not _receipt_digests(receipt):
+    if not receipt_digests(receipt):
         return receipt.drifted  # The receipt has no image, so this cannot be a repair.
     if not is_intact:
         return False  # A repair may reuse another stored image.
@@ -217,9 +206,9 @@ def _matches_platform(manifest: ImageManifest, spec: ImageSpec, registry: Regist
 
     Without `spec.platforms`, an amd64 and an arm64 machine compute the same execution key, but build different images.
     """
-    architecture = _ARCHITECTURES.get(platform.machine(), platform.machine())
     if spec.platforms:
         return True
+    architecture = _ARCHITECTURES.get(platform.machine(), platform.machine())
     # A platform has the form `linux/arm64` or `linux/arm64/v8`.
     return any(image.platform.split("/")[1] == architecture for image in registry.images(manifest))
 
@@ -271,9 +260,8 @@ def _registry_failure(error: CredentialsUnfit | RegistryError) -> Failed:
         return Failed(FailureCategory.CREDENTIALS, retryable=True, message=str(error))
     if isinstance(error, RegistryDenied):
         fix = "set the credentials in `spec.registryAuth`, or run `docker login`"
-        return Failed(
-            FailureCategory.CREDENTIALS, retryable=True, message=f"the registry denied access: {error}; {fix}"
-        )
+        message = f"the registry denied access: {error}; {fix}"
+        return Failed(FailureCategory.CREDENTIALS, retryable=True, message=message)
     return Failed(FailureCategory.EXECUTION, retryable=True, message=str(error))
 
 

@@ -1,4 +1,8 @@
-"""Copy an image's build inputs to a temporary directory."""
+"""Copy an image's build contexts and Dockerfile to a temporary directory, from which it is built.
+
+With `context: {path: app}` and `*.log` in `app/.dockerignore`, `stage` copies `app` without its logs. The copy has
+exactly the files in the execution key and the directories that are not ignored. Its modes do not depend on the umask.
+"""
 
 import os
 import posixpath
@@ -26,6 +30,7 @@ class Staged(Struct, frozen=True):
     """The paths passed to a builder, with ignore rules already applied."""
 
     context: Path
+    """The main build context."""
     contexts: dict[str, Path]
     dockerfile: Path
     """Stored separately with empty ignore files, so that the builder excludes no further files."""

@@ -1,4 +1,16 @@
-"""Name and set an image's tags."""
+"""Name an image's tags, look up a unit's earlier images by them, and set them in the registry.
+
+A unit with `tags: [1.0-dev]` in the environment `dev` gives its image four kinds of tags:
+
+    key tag           nyl-<16 hex digits>    From the execution key. A later run finds the image and skips the build.
+    shared key tag    nyl-<16 hex digits>    The same, but with `dev` left out of the tags. `prod` finds the image by
+                                             it, although its `tags: [1.0-prod]` give it another execution key.
+    digest tag        nyl-sha256-<digest>    Never moves, so garbage collection keeps an image that loses other tags.
+    spec tag          1.0-dev                From `spec.tags`.
+
+Call `stored_images` before a build, and `set_nyl_tags` and `set_spec_tags` after it. An image for several platforms is
+an *index*, which lists one image for each.
+"""
 
 import re
 from collections.abc import Collection, Mapping
@@ -24,7 +36,7 @@ class TagAction(StrEnum):
     REFUSE = "refuse"
 
 
-class _StoredImages(Struct, frozen=True):
+class StoredImages(Struct, frozen=True):
     """The unit's images in the registry before an execution."""
 
     by_key_tag: ImageManifest | None
@@ -35,11 +47,11 @@ class _StoredImages(Struct, frozen=True):
     """The images above, except for an index that lists a deleted image."""
 
 
-class _TagConflict(Exception):
+class TagConflict(Exception):
     """A spec tag cannot be set, because it belongs to another image or the registry rejects the change."""
 
 
-class _Interrupted(Exception):
+class TaggingInterrupted(Exception):
     """The unit timed out or was cancelled before all tags were set."""
 
 
@@ -74,22 +86,20 @@ def digest_tag(digest: str) -> str:
     return f"nyl-{digest.replace(':', '-')}"
 
 
-def tag_action(digest: str, named: str | None, own: Collection[str], *, move: bool) -> TagAction:
-    """Decide whether to point a spec tag at the image `digest`.
-
-    `named` is the digest that the tag points to now, or None for a new tag. A tag may be moved from one of the unit's
-    `own` earlier images, or from any image if `move` (`spec.moveTags`) is set. Not moving a tag cannot give a consumer
-    the wrong image, because consumers read the digest.
-    """
-    if named == digest:
-        return TagAction.KEEP
-    if named is None or named in own or move:
-        return TagAction.SET
-    return TagAction.REFUSE
+def stored_images(unit: ResolvedUnit, context: ExecutionContext, registry: Registry) -> StoredImages:
+    """Look up the unit's earlier images."""
+    by_key_tag = registry.manifest(key_tag(context.execution_key))
+    shared_tag = shared_key_tag(unit, context)
+    by_shared_key_tag = registry.manifest(shared_tag) if shared_tag else None
+    recorded = receipt_digests(context.receipt)
+    from_receipt = registry.manifest(recorded[0]) if recorded else None
+    images = (by_key_tag, by_shared_key_tag, from_receipt)
+    intact = tuple(image for image in images if image and is_complete(image, registry))
+    return StoredImages(by_key_tag, by_shared_key_tag, from_receipt, intact)
 
 
-def shared_tags(spec: ImageSpec, other: Mapping[str, Any] | None) -> tuple[str, ...]:
-    """Return the spec tags that every preview would set, such as `latest`. They are unrelated to the shared key tag.
+def colliding_preview_tags(spec: ImageSpec, other: Mapping[str, Any] | None) -> tuple[str, ...]:
+    """Return the spec tags that every preview would set, such as `latest`.
 
     `other` is the unit's spec, rendered for a preview with another name. If it is None, assume that all tags collide.
     """
@@ -100,26 +110,83 @@ def shared_tags(spec: ImageSpec, other: Mapping[str, Any] | None) -> tuple[str, 
     return tuple(tag for tag in spec.tags if tag in other.get("tags", ()))
 
 
-def _stored_images(unit: ResolvedUnit, context: ExecutionContext, registry: Registry) -> _StoredImages:
-    by_key_tag = registry.manifest(key_tag(context.execution_key))
-    shared_tag = shared_key_tag(unit, context)
-    by_shared_key_tag = registry.manifest(shared_tag) if shared_tag else None
-    receipt_digests = _receipt_digests(context.receipt)
-    from_receipt = registry.manifest(receipt_digests[0]) if receipt_digests else None
-    images = (by_key_tag, by_shared_key_tag, from_receipt)
-    intact = tuple(image for image in images if image and _is_intact(image, registry))
-    return _StoredImages(by_key_tag, by_shared_key_tag, from_receipt, intact)
-
-
-def _skipped_tags(spec: ImageSpec, context: ExecutionContext) -> tuple[str, ...]:
+def skipped_tags(spec: ImageSpec, context: ExecutionContext) -> tuple[str, ...]:
     """Return the spec tags that a preview must not set."""
     if spec.tags and isinstance(context, UnitContext) and context.is_preview:
-        return shared_tags(spec, context.other_preview_spec())
+        return colliding_preview_tags(spec, context.other_preview_spec())
     return ()
 
 
-def _is_intact(manifest: ImageManifest, registry: Registry) -> bool:
+def receipt_digests(receipt: ReceiptFacts) -> tuple[str, ...]:
+    """Return the digest of the receipt's image, followed by those of its platforms. Empty if it has no image."""
+    artifact = receipt.artifacts.get(ARTIFACT)
+    if not isinstance(artifact, Mapping) or "digest" not in artifact:
+        return ()
+    return tuple(dict.fromkeys([artifact["digest"], *artifact.get("platformDigests", {}).values()]))
+
+
+def is_complete(manifest: ImageManifest, registry: Registry) -> bool:
+    """Return whether the registry still has every image that an index lists."""
     return all(registry.manifest(digest) for _, digest in manifest.platforms or ())
+
+
+def set_nyl_tags(
+    unit: ResolvedUnit,
+    manifest: ImageManifest,
+    stored: StoredImages,
+    registry: Registry,
+    context: ExecutionContext,
+    *,
+    is_reused: bool,
+) -> None:
+    """Set the digest tags, and then the two key tags. A first build already got its key tag from the push."""
+    _set_digest_tags(manifest, registry)
+    for image in stored.intact:
+        if image != manifest:
+            _protect_replaced_image(image, registry, context)
+    own_tag = key_tag(context.execution_key)
+    if stored.by_key_tag and stored.by_key_tag != manifest:  # another image replaces the unit's earlier one
+        _move_key_tag(own_tag, manifest, registry, context)
+    elif is_reused and not stored.by_key_tag:  # the image was found by the shared key tag
+        _create_nyl_tag(own_tag, manifest, registry)
+    shared_tag = shared_key_tag(unit, context)
+    if shared_tag is None or stored.by_shared_key_tag == manifest:
+        return
+    # Read the tag again, because another environment may have created it during the build. In that case, keep it.
+    if registry.manifest(shared_tag) is None:
+        _create_nyl_tag(shared_tag, manifest, registry)
+    elif stored.by_shared_key_tag and not is_reused:  # this build replaces the shared image
+        _move_key_tag(shared_tag, manifest, registry, context)
+
+
+def set_spec_tags(
+    unit: ResolvedUnit,
+    spec: ImageSpec,
+    manifest: ImageManifest,
+    stored: StoredImages,
+    registry: Registry,
+    context: ExecutionContext,
+    skipped: tuple[str, ...],
+) -> None:
+    """Point `spec.tags` at the image, except the `skipped` ones. Raises TagConflict and TaggingInterrupted."""
+    own_digests = {image.digest for image in (stored.by_key_tag, stored.by_shared_key_tag) if image}
+    own_digests.update(receipt_digests(context.receipt)[:1])  # the receipt's image, without its platforms
+    # Check every tag for a conflict before setting any. A failed execution writes no receipt, so the next commit's
+    # execution would treat a tag that was already set as another image's.
+    outdated = [
+        tag
+        for tag in spec.tags
+        if tag not in skipped and _needs_update(tag, manifest, own_digests, spec, context.receipt, registry)
+    ]
+    with context.stopping() as stop:
+        for tag in outdated:
+            _set_spec_tag(tag, manifest, unit, registry, stop)
+    if skipped:
+        context.warn(
+            f"The preview skipped the tags of {spec.repository} that are the same in every preview: "
+            f"{', '.join(skipped)}.",
+            "no action is needed; to tag a preview's image, use `{{ environment.metadata.name }}` in `spec.tags`",
+        )
 
 
 def _set_digest_tags(manifest: ImageManifest, registry: Registry) -> None:
@@ -150,31 +217,6 @@ def _protect_replaced_image(manifest: ImageManifest, registry: Registry, context
         )
 
 
-def _set_key_tags(
-    unit: ResolvedUnit,
-    manifest: ImageManifest,
-    stored: _StoredImages,
-    registry: Registry,
-    context: ExecutionContext,
-    *,
-    is_reused: bool,
-) -> None:
-    """Point the key tag and the shared key tag at the image. A first build already got its key tag from the push."""
-    own_tag = key_tag(context.execution_key)
-    if stored.by_key_tag and stored.by_key_tag != manifest:  # another image replaces the unit's earlier one
-        _move_key_tag(own_tag, manifest, registry, context)
-    elif is_reused and not stored.by_key_tag:  # the image was found by the shared key tag
-        _create_nyl_tag(own_tag, manifest, registry)
-    shared_tag = shared_key_tag(unit, context)
-    if shared_tag is None or stored.by_shared_key_tag == manifest:
-        return
-    # Read the tag again, because another environment may have created it during the build. In that case, keep it.
-    if registry.manifest(shared_tag) is None:
-        _create_nyl_tag(shared_tag, manifest, registry)
-    elif stored.by_shared_key_tag and not is_reused:  # this build replaces the shared image
-        _move_key_tag(shared_tag, manifest, registry, context)
-
-
 def _move_key_tag(tag: str, manifest: ImageManifest, registry: Registry, context: ExecutionContext) -> None:
     try:
         registry.set_tag(tag, manifest)
@@ -185,44 +227,29 @@ def _move_key_tag(tag: str, manifest: ImageManifest, registry: Registry, context
         )
 
 
-def _set_spec_tags(
-    unit: ResolvedUnit,
-    spec: ImageSpec,
-    manifest: ImageManifest,
-    stored: _StoredImages,
-    registry: Registry,
-    context: ExecutionContext,
-    skipped: tuple[str, ...],
-) -> None:
-    own_digests = {image.digest for image in (stored.by_key_tag, stored.by_shared_key_tag) if image}
-    own_digests.update(_receipt_digests(context.receipt)[:1])  # the receipt's image, without its platforms
-    # Check every tag for a conflict before setting any. A failed execution writes no receipt, so the next commit's
-    # execution would treat a tag that was already set as another image's.
-    outdated = [
-        tag
-        for tag in spec.tags
-        if tag not in skipped and _needs_update(tag, manifest, own_digests, spec, context.receipt, registry)
-    ]
-    with context.stopping() as stop:
-        for tag in outdated:
-            _set_spec_tag(tag, manifest, unit, registry, stop)
-    if skipped:
-        context.warn(
-            f"The preview skipped the tags of {spec.repository} that are the same in every preview: "
-            f"{', '.join(skipped)}.",
-            "no action is needed; to tag a preview's image, use `{{ environment.metadata.name }}` in `spec.tags`",
-        )
+def tag_action(digest: str, named: str | None, own: Collection[str], *, move: bool) -> TagAction:
+    """Decide whether to point a spec tag at the image `digest`.
+
+    `named` is the digest that the tag points to now, or None for a new tag. A tag may be moved from one of the unit's
+    `own` earlier images, or from any image if `move` (`spec.moveTags`) is set. Not moving a tag cannot give a consumer
+    the wrong image, because consumers read the digest.
+    """
+    if named == digest:
+        return TagAction.KEEP
+    if named is None or named in own or move:
+        return TagAction.SET
+    return TagAction.REFUSE
 
 
 def _needs_update(
     tag: str, manifest: ImageManifest, own_digests: set[str], spec: ImageSpec, receipt: ReceiptFacts, registry: Registry
 ) -> bool:
-    """Return whether a tag does not point to the image yet. Raises _TagConflict if it may not be moved."""
+    """Return whether a tag does not point to the image yet. Raises TagConflict if it may not be moved."""
     current = registry.manifest(tag)
     target = current.digest if current else None
     action = tag_action(manifest.digest, target, own_digests, move=spec.move_tags)
     if action is TagAction.REFUSE and target and not _was_moved_by_nyl(tag, target, receipt, registry):
-        raise _TagConflict(
+        raise TagConflict(
             f"tag {tag} of {spec.repository} was not moved to {manifest.digest} because it points to {target}, "
             "which is not this unit's image; change `spec.tags`, delete the tag, or set `spec.moveTags: true`"
         )
@@ -241,22 +268,13 @@ def _was_moved_by_nyl(tag: str, target: str, receipt: ReceiptFacts, registry: Re
 
 def _set_spec_tag(tag: str, manifest: ImageManifest, unit: ResolvedUnit, registry: Registry, stop: StopRequest) -> None:
     if stop.requested:
-        reason = (
-            f"the unit timed out after {format_duration(unit.timeout)}" if stop.timed_out else "the run was cancelled"
-        )
-        raise _Interrupted(f"{reason}; image {manifest.digest} was pushed, but tag {tag} was not set")
+        timeout = format_duration(unit.timeout)
+        reason = f"the unit timed out after {timeout}" if stop.timed_out else "the run was cancelled"
+        raise TaggingInterrupted(f"{reason}; image {manifest.digest} was pushed, but tag {tag} was not set")
     try:
         registry.set_tag(tag, manifest)
     except TagRefused as error:
-        raise _TagConflict(
+        raise TagConflict(
             f"the registry rejected setting tag {tag} of {registry.repository.name} to {manifest.digest}: {error}; "
             "use unique tags in `spec.tags`, or allow mutable tags in the registry"
         ) from None
-
-
-def _receipt_digests(receipt: ReceiptFacts) -> tuple[str, ...]:
-    """Return the digest of the receipt's image, followed by those of its platforms. Empty if it has no image."""
-    artifact = receipt.artifacts.get(ARTIFACT)
-    if not isinstance(artifact, Mapping) or "digest" not in artifact:
-        return ()
-    return tuple(dict.fromkeys([artifact["digest"], *artifact.get("platformDigests", {}).values()]))

@@ -1,4 +1,11 @@
-"""Read a builder's TLS settings for a registry."""
+"""Read a builder's TLS settings for a registry, so that nyl can connect wherever the builder can.
+
+| Setting | buildah | Docker |
+| --- | --- | --- |
+| Any certificate, or plain HTTP | `insecure` in registries.conf | `insecure-registries` in daemon.json |
+| Certificate authorities | `certs.d/<host>/*.crt` | The same |
+| A client certificate | `certs.d/<host>/*.cert` and `*.key` | The same |
+"""
 
 import json
 import tomllib
@@ -28,10 +35,7 @@ class TlsSettings(Struct, frozen=True):
 
 
 def tls_settings(repository: ImageRepository, tool: str, context: ExecutionContext) -> TlsSettings:
-    """Read the TLS settings of the builder `tool` for a registry. Raises OSError for an unreadable certificate.
-
-    In `certs.d/<host>`, `*.crt` files are certificate authorities, and `*.cert` and `*.key` a client certificate.
-    """
+    """Read the TLS settings of the builder `tool` for a registry. Raises OSError for an unreadable certificate."""
     home = Path(context.variables.get("HOME", "/"))
     if tool == BUILDAH:
         user = home / ".config/containers"

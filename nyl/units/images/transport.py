@@ -1,8 +1,6 @@
 """Send authenticated HTTP requests to a container registry.
 
-The builder (buildah or Docker) pushes an image, but nyl reads manifests and sets tags itself. To connect wherever the
-builder can, `tls_settings` reads the builder's configuration, and the caller passes the result to a `Transport`.
-
+The builder (buildah or Docker) pushes an image, but nyl reads manifests and sets tags itself.
 A request passes through these methods:
 
     request               on HTTP 401, authenticates and sends the request again

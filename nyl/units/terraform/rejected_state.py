@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from nyl.units.context import keep
+from nyl.units.context import save_private_copy
 from nyl.units.terraform.binary import TerraformError
 from nyl.units.terraform.sensitive import mask_state
 from nyl.units.terraform.workdir import Workdir
@@ -50,7 +50,7 @@ def back_up_rejected_state(workdir: Workdir) -> str:
     """Copy the state out of the temporary checkout. Return how to upload the copy, or why there is none."""
     ((file, backup),) = kept_states(workdir).items()
     try:
-        keep(file, backup)
+        save_private_copy(file, backup)
     except OSError as error:
         return f"saving a backup also failed: {error}"
     unit = workdir.unit

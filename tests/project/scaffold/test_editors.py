@@ -16,7 +16,7 @@ from nyl.engine.model.references import _FIELDS
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.editor_schemas import configuration_schema
 from nyl.project.scaffold.editors import RESOURCES_SCHEMA, SETTINGS_SCHEMA, write_schemas
-from nyl.project.toml_reader import _KEYS
+from nyl.project.toml_reader import SECTION_KEYS
 from nyl.units.registry import DriverRegistry
 from tests.support.editors import schema_errors, unit_kinds
 from tests.support.worlds.world import World
@@ -84,7 +84,7 @@ def test_the_settings_schema_has_the_keys_that_nyl_reads() -> None:
     keys: dict[str, Any] = {name: set(section["properties"]) for name, section in schema["properties"].items()}
     assert keys.pop("github") == {field.name for field in fields(GitHubSettings)}
     assert "Terraform" in keys.pop("units")
-    assert keys == {name: set(known) for name, known in _KEYS.items()}
+    assert keys == {name: set(known) for name, known in SECTION_KEYS.items()}
     assert Draft7Validator(schema).is_valid({"units": {"Terraform": {"lockTimeout": "1m"}}})
     assert not Draft7Validator(schema).is_valid({"units": {"Terraform": {"lockTimout": "1m"}}})
     assert Draft7Validator(schema).is_valid({"orchestration": {"lease_grace": "1h30m"}})

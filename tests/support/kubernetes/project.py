@@ -13,7 +13,7 @@ from nyl.kubernetes.declared.declarations import Declarations
 from nyl.project.config import load_config
 from nyl.project.files.trees import WorktreeTree
 from nyl.project.loading.discovery import Project, discover
-from nyl.units.registry import DriverRegistry, installed_groups
+from nyl.units.registry import DriverRegistry, installed_packages
 
 CLUSTER = """\
 apiVersion: k8s.gitops.nyl/v1
@@ -77,7 +77,7 @@ PROJECT: Mapping[str, str | bytes] = {
 """One Release of one group on one target."""
 
 
-find_drivers = cache(installed_groups)
+find_drivers = cache(installed_packages)
 """Search the installed packages for drivers only once, because that takes longer than most of these tests."""
 
 

@@ -9,7 +9,7 @@ from nyl.core.schemas import Validator
 from nyl.units.driver import Capability, RecoveryPolicy
 from nyl.units.images.driver import OciImageDriver
 from nyl.units.images.spec import SCHEMA, image_spec
-from nyl.units.images.tagging import shared_tags
+from nyl.units.images.tagging import colliding_preview_tags
 from nyl.units.inputs import InputFiles, SourceField
 
 BARE: Mapping[str, Any] = {"context": {"path": "web"}, "repository": "registry.example.com/web"}
@@ -163,4 +163,4 @@ def test_the_capabilities_of_the_kind() -> None:
 )
 def test_a_tag_is_shared_if_another_preview_sets_it_in_the_same_repository(other: Any, shared: tuple[str, ...]) -> None:
     spec = image_spec({"context": {"path": "."}, "repository": "example.com/web", "tags": ["pr-7", "latest"]})
-    assert shared_tags(spec, other) == shared
+    assert colliding_preview_tags(spec, other) == shared
