@@ -206,11 +206,13 @@ def stored_command(kind: str, arguments: tuple[str, ...]) -> tuple[str, ...]:
     `import random_id.key c2VjcmV0 -no-color` is stored as `import random_id.key <id>`, because an ID can be a secret.
     A mistyped command can have the ID in any position, so only the first word that looks like an address is kept.
     """
-    words = [argument for argument in arguments if not argument.startswith("-")]
+    # A shell passes `"$COMMAND"` as one argument.
+    given = tuple(arguments[0].split()) if len(arguments) == 1 else arguments
+    words = [argument for argument in given if not argument.startswith("-")]
     # The second word counts too, for mistakes such as `state import` and `terraform import`.
     if kind not in TERRAFORM_KINDS or "import" not in words[:2]:
         return arguments
-    if arguments[arguments.index("import") + 1 :] in ((), ("-help",)):
+    if given[given.index("import") + 1 :] in ((), ("-help",)):
         return arguments
     address = next(filter(_RESOURCE_ADDRESS.fullmatch, words), "<address>")
     return ("import", address, "<id>")

@@ -317,3 +317,8 @@ def test_a_teardown_that_waits_is_not_a_repair() -> None:
 )
 def test_a_repair_is_stored_without_the_id_of_an_import(kind, arguments, stored):
     assert " ".join(stored_command(kind, tuple(arguments.split()))) == stored
+
+
+def test_an_import_that_is_quoted_as_one_argument_is_stored_without_its_id():
+    assert stored_command("OpenTofu", ("import random_id.key c2VjcmV0",)) == ("import", "random_id.key", "<id>")
+    assert stored_command("OpenTofu", ("state list",)) == ("state list",)
