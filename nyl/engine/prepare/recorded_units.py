@@ -84,13 +84,13 @@ class RecordedUnits(Struct, dict=True):
     state_repository: Repository
     source: str | None = None
     planned_commit: str | None = None
-    """The commit that a plan of the environment would use, if known. The units mask the outputs that it marks."""
+    """For a drift check, the commit that a plan would use. The units mask the outputs that it marks."""
     _remotes: dict[str | None, SourceRemote] = {}  # by URL
     _contents: dict[tuple[str | None, str], Content] = {}  # by URL and commit
     _substitutes: dict[tuple[str, str, str], Content] = {}  # by unit name, pointer and missing commit
     _source_commit: str | None = None
     _readers: dict[object, ObjectReader] = {}  # by repository
-    _edges: "dict[str, ResourceEdges]" = {}  # by commit: which units read the resources of which others
+    _edges: "dict[tuple[str, bool], ResourceEdges]" = {}  # by the arguments of `_edges_at`
 
     def read(self, documents: Iterable[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
         """Return each unit, or the error that prevents loading it.
@@ -159,26 +159,32 @@ class RecordedUnits(Struct, dict=True):
         come from the producers' files. Suppose that a team marks an output as sensitive and rotates it, while the
         reader is still deployed from an older commit. Only the newer commits reveal that, so they are searched too.
         """
-        commits = [self.workspace.head, self.planned_commit]
+        # A teardown or a repair must not wait for a repository that it does not need, so it skips HEAD's pinned
+        # sources. A drift check reads them, as a plan does.
+        is_drift_check = self.planned_commit is not None
+        commits = [(commit, is_drift_check) for commit in (self.workspace.head, self.planned_commit) if commit]
         # Each unit may have another deployed commit, and loading one is slow. The receipt has the names that the unit
         # last ran with, so skip it without producers. `provenance` lists the references that read another's receipt.
         if unit.rendered.depends_on or document.provenance:
-            commits.append(self._project_content(document).commit)
+            commits.append((self._project_content(document).commit, True))
         names: set[str] = set()
-        for commit in filter(None, commits):
+        for commit, may_fetch in commits:
             with suppress(NylError):  # A project that no longer loads must not prevent a teardown.
+                edges = self._edges_at(commit, may_fetch=may_fetch)
                 for name in (unit.name, *former_names(document)):
-                    names.update(self._edges_at(commit).sensitive_reads(self.environment, name))
+                    names.update(edges.sensitive_reads(self.environment, name))
         return tuple(sorted(names))
 
-    def _edges_at(self, commit: str) -> "ResourceEdges":
+    def _edges_at(self, commit: str, *, may_fetch: bool) -> "ResourceEdges":
+        """Return which units of a commit read the resources of which others. Pinned units need `may_fetch`."""
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
-        if commit not in self._edges:
+        if (commit, may_fetch) not in self._edges:
             project = self.workspace.partial_project_at(commit)
-            self._edges[commit] = ResourceEdges(AnalyzedSources.at(self.workspace, project, commit))
-        return self._edges[commit]
+            sources = AnalyzedSources.at(self.workspace, project, commit, may_fetch=may_fetch)
+            self._edges[commit, may_fetch] = ResourceEdges(sources)
+        return self._edges[commit, may_fetch]
 
     def _contents_by_pointer(self, document: DesiredUnit, inputs: Inputs) -> dict[str, Content]:
         """Return the files of the source commit and of each source field, by pointer."""

@@ -138,10 +138,9 @@ class UnitVersions:
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
         project = workspace.partial_project_at(commit)
-        tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
         environment = self._environment_in(project)
         assert environment is not None
-        sources = AnalyzedSources(project, tree, workspace.driver_of, repository=workspace.repository)
+        sources = AnalyzedSources.at(workspace, project, commit, may_fetch=False)
         rendering = DirectoryEdges(sources).add(environment, Rendering(units))
         return ResourceEdges(sources).add(environment, rendering).units
 

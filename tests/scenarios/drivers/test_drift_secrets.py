@@ -1,6 +1,7 @@
 """A drift check masks the outputs of a remote state that the reader's plan masks."""
 
 import os
+import shutil
 
 import pytest
 
@@ -37,10 +38,10 @@ def deploy(world, producer, *, sensitive, **dev):
     world.reconcile()
 
 
-def assert_masked_after_rotation(world, producer):
+def assert_masked_after_rotation(world, producer, environment="dev"):
     state = state_path(world, producer)
     state.write_text(state.read_text().replace("first-password", "canary-rotated"))
-    assert "db.internal ***" in printed(world, "verify", "--unit", "app", exits=3)
+    assert "db.internal ***" in printed(world, "verify", "--unit", "app", exits=3, environment=environment)
     assert not [text for text in written(world.origin) if b"canary" in text]
 
 
@@ -79,3 +80,30 @@ def test_a_key_from_a_runner_variable_is_not_stored_with_the_drift(world):
 
     assert not [text for text in written(world.origin) if b"canary" in text]
     assert all(f'terraform_data.users["{key}"]' in detail for key in ("***", "manual"))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("case", ["renamed", "mutual"])
+def test_the_password_is_masked_after_a_state_move_and_between_mutual_readers(world, case):
+    deploy(world, "dev/db", sensitive="true")
+    if case == "renamed":
+        selector = {"matchLabels": {"environment": "dev"}}
+        world.remove("environments/dev.yaml").environment("test", unitSelector=selector).commit()
+        world.nyl("state", "move", "-e", "test", "--from-environment", "dev")
+    else:
+        write_root(world, "dev/db", extra=OUTPUTS % "true" + remote_state("app", state_path(world, "dev/app")))
+        write_root(world, "dev/app", value="v2", extra=READER + remote_state("db", state_path(world, "dev/db")))
+        world.commit()
+        world.reconcile()
+    assert_masked_after_rotation(world, "dev/db", environment="test" if case == "renamed" else "dev")
+
+
+def test_the_teardown_of_a_pinned_unit_does_not_wait_for_its_repository(world):
+    world.environ["PATH"] = os.pathsep.join([str(tools.tofu().parent), world.environ["PATH"]])
+    write_root(environments(world, "dev"), "dev/app").commit()
+    repository = world.clone("modules.git", "--bare")
+    source = {"path": "dev/app", "repository": {"repoURL": f"file://{repository}"}, "revision": "main"}
+    declare_root(world, "dev/app", source=source).initialise().reconcile()
+    shutil.rmtree(repository)
+
+    assert repository.name not in world.nyl("teardown", "-e", "dev", "--unit", "app").stderr

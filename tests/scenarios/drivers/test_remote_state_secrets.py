@@ -69,10 +69,10 @@ def write_reader(request, world):
         yield write
 
 
-def printed(world, command, *options, exits=0):
+def printed(world, command, *options, exits=0, environment="dev"):
     """Run a command, and return its log and reports, which must not have a password."""
     markdown = world.tmp / "report.md"
-    done = world.report(command, "-e", "dev", *options, f"--report=markdown:{markdown}", exits=exits)
+    done = world.report(command, "-e", environment, *options, f"--report=markdown:{markdown}", exits=exits)
     text = done.stdout + done.stderr + markdown.read_text()
     assert "canary" not in text
     return text

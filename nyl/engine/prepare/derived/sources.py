@@ -76,10 +76,10 @@ class AnalyzedSources:
         """By environment, the error of a unit that was not analyzed because its repository was unreachable."""
 
     @classmethod
-    def at(cls, workspace: Workspace, project: Project, commit: str) -> Self:
-        """Return the files of the project at a commit."""
+    def at(cls, workspace: Workspace, project: Project, commit: str, *, may_fetch: bool = True) -> Self:
+        """Return the files of the project at a commit. Pinned sources and submodules need `may_fetch`."""
         tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
-        return cls(project, tree, workspace.driver_of, workspace)
+        return cls(project, tree, workspace.driver_of, workspace if may_fetch else None, workspace.repository)
 
     def directory(self, unit: RenderedUnit) -> str | None:
         """Return a unit's directory, or None if its driver names none or its source is invalid."""
