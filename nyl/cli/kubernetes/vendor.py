@@ -37,7 +37,7 @@ def command(check_only: bool, prune: bool, refresh: bool, output: str) -> "Exit"
 
 def _text(report: "Report") -> str:
     from nyl.core.exits import Exit
-    from nyl.kubernetes.sources.artifacts import title_of
+    from nyl.kubernetes.sources.downloads import title_of
 
     if report.exit is Exit.ERROR or "captured" not in report.details:
         return ""

@@ -36,7 +36,7 @@ from nyl.kubernetes.adoption.targets import TargetChoice
 from nyl.kubernetes.adoption.trial import OverlaidTree, TrialRendering, yaml_files
 from nyl.kubernetes.declared.groups import GROUP_FILE_STEM
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession
-from nyl.kubernetes.rendering.plan import excluded_source_directories
+from nyl.kubernetes.rendering.selection import excluded_source_directories
 from nyl.project.config import FILE_NAME, NEW_PROJECT
 from nyl.project.editing.resources import Edit, apply_edit, check_creatable
 

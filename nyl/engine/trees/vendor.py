@@ -22,8 +22,8 @@ from nyl.kubernetes.declared.session import RenderOptions, RenderSession, cached
 from nyl.kubernetes.model.resources import Publication
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.rendering.compiler import compile_target
-from nyl.kubernetes.sources.artifacts import Artifacts, CachedArtifacts, title_of
 from nyl.kubernetes.sources.download_readers import Inspection, Recorder
+from nyl.kubernetes.sources.downloads import Artifacts, CachedArtifacts, title_of
 from nyl.kubernetes.sources.vendor import (
     INDEX,
     Snapshot,

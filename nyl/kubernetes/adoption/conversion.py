@@ -61,7 +61,7 @@ from nyl.kubernetes.declared.groups import GROUP_FILE_STEM
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KEEP_LIVE_SECRET, KindScope, ObjectIdentity
 from nyl.kubernetes.model.resources import ProjectManagement, ReleaseDocument
-from nyl.kubernetes.rendering.plan import plan_target
+from nyl.kubernetes.rendering.selection import plan_target
 
 _DIRECTORIES = ("applications", "releases")
 _FLOAT_AS_INTEGER = b"%!d(float64="

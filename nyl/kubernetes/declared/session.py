@@ -22,9 +22,9 @@ from nyl.git.repository import Repository
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.expansion.helm import program_identity
 from nyl.kubernetes.inputs.sources import CarryFiles
-from nyl.kubernetes.sources.artifacts import Artifacts, CachedArtifacts, GitFiles
 from nyl.kubernetes.sources.captured_trees import CapturedTrees, GitTrees
 from nyl.kubernetes.sources.download_readers import Vendored
+from nyl.kubernetes.sources.downloads import Artifacts, CachedArtifacts, GitFiles
 from nyl.kubernetes.sources.filtered_files import rejecting_filtered
 from nyl.kubernetes.sources.vendor import Snapshot
 from nyl.project.config import VendorConfig, VendorMode

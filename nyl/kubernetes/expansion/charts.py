@@ -45,7 +45,7 @@ from nyl.kubernetes.expansion.local_charts import (
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.repositories import ChartRepositories, download_error
 from nyl.kubernetes.model.yaml_reading import read_values
-from nyl.kubernetes.sources.artifacts import CHART, Artifacts, GitFiles, manifest_key
+from nyl.kubernetes.sources.downloads import CHART, Artifacts, GitFiles, manifest_key
 from nyl.project.files.paths import local_path
 
 if TYPE_CHECKING:

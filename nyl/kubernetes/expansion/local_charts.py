@@ -25,7 +25,7 @@ from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReferenc
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.tree_reader import TreeReader
 from nyl.kubernetes.expansion.tree_reader import read_regular_files as read_regular_files
-from nyl.kubernetes.sources.artifacts import GitFiles
+from nyl.kubernetes.sources.downloads import GitFiles
 from nyl.project.files.paths import local_path
 from nyl.project.files.trees import WholeTree
 

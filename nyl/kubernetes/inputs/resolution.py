@@ -47,8 +47,8 @@ from nyl.kubernetes.inputs.sources import (
 )
 from nyl.kubernetes.model.resources import DeploymentTarget, InputDeclaration, ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.model.tree import CarriedFile
-from nyl.kubernetes.sources.artifacts import Artifacts, GitFiles
 from nyl.kubernetes.sources.download_readers import Direct
+from nyl.kubernetes.sources.downloads import Artifacts, GitFiles
 from nyl.project.files.paths import local_file, regular_file
 from nyl.project.files.trees import WholeTree
 

@@ -34,7 +34,7 @@ from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.publication.applications import TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.rendering.compiler import CompiledReleases
-from nyl.kubernetes.rendering.plan import TargetPlan, plan_target, release_jobs
+from nyl.kubernetes.rendering.selection import TargetPlan, plan_target, release_jobs
 
 OpenPublication = Callable[[Publication], PublishedFolder]
 NO_FILES = TreeFiles((), lambda paths: {}, "")

@@ -36,15 +36,15 @@ from nyl.kubernetes.model.manifests import Manifest, digest_of
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree, path_collisions
 from nyl.kubernetes.rendering.catalog_objects import catalog_objects
-from nyl.kubernetes.rendering.plan import TargetPlan
 from nyl.kubernetes.rendering.release_conflicts import check_folders, check_includes, check_objects
+from nyl.kubernetes.rendering.selection import TargetPlan
 from nyl.kubernetes.rendering.tree_warnings import (
     argocd_warnings,
     kinds_of_unknown_scope,
     unknown_kinds,
     unused_manifests,
 )
-from nyl.kubernetes.sources.artifacts import LINK
+from nyl.kubernetes.sources.downloads import LINK
 from nyl.kubernetes.sources.filtered_files import unfiltered_warnings
 
 

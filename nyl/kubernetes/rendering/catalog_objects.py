@@ -32,8 +32,8 @@ from nyl.kubernetes.catalog.overrides import customized
 from nyl.kubernetes.declared.group_releases import GroupRelease
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import ReleaseAddress, SyncDefaults
-from nyl.kubernetes.rendering.plan import TargetPlan
 from nyl.kubernetes.rendering.previews import without_protection
+from nyl.kubernetes.rendering.selection import TargetPlan
 
 _Overrides = Mapping[ReleaseAddress, Mapping[str, Any]]
 """The `spec.applicationOverride` of each Release."""

@@ -24,8 +24,8 @@ from nyl.kubernetes.model.resources import DeploymentTarget, ReleaseAddress
 from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.rendering.assembly import ReleaseBytes, TreeAssembly
 from nyl.kubernetes.rendering.jobs import ReleaseCache, ReleaseJob
-from nyl.kubernetes.rendering.plan import TargetPlan, plan_target, release_jobs
 from nyl.kubernetes.rendering.reuse import PublishedReleases, Reuse, release_record
+from nyl.kubernetes.rendering.selection import TargetPlan, plan_target, release_jobs
 
 
 def compile_target(

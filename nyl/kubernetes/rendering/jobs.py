@@ -24,7 +24,7 @@ from nyl.kubernetes.model.layout import RenderedRelease
 from nyl.kubernetes.model.manifests import digest_of
 from nyl.kubernetes.model.resources import ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.rendering.previews import PreviewScope
-from nyl.kubernetes.sources.artifacts import Artifacts
+from nyl.kubernetes.sources.downloads import Artifacts
 from nyl.kubernetes.sources.includes import IncludeGlobs
 from nyl.project.files.trees import WholeTree
 from nyl.project.parsing.envelopes import has_template_tags

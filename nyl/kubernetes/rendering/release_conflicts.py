@@ -18,7 +18,7 @@ from nyl.kubernetes.model.layout import (
 from nyl.kubernetes.model.manifests import ObjectIdentity
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts
-from nyl.kubernetes.rendering.plan import TargetPlan
+from nyl.kubernetes.rendering.selection import TargetPlan
 
 
 def check_folders(plan: TargetPlan, problems: Problems) -> None:

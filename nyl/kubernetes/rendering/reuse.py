@@ -39,7 +39,7 @@ from nyl.kubernetes.model.manifests import KindName, KindScope, Manifest, digest
 from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.model.yaml_reading import read_manifests
 from nyl.kubernetes.rendering.jobs import FORMAT, FreshRelease, ReleaseJob, listing_digest
-from nyl.kubernetes.rendering.plan import TargetPlan
+from nyl.kubernetes.rendering.selection import TargetPlan
 
 _METADATA = re.compile(rb"^metadata:\n(?: .*\n|\n)*", re.MULTILINE)
 """Matches the top-level `metadata:` line and the indented or empty lines after it."""

@@ -24,7 +24,7 @@ from nyl.kubernetes.model.layout import (
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KindName, Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts
-from nyl.kubernetes.rendering.plan import TargetPlan, excluded_source_directories
+from nyl.kubernetes.rendering.selection import TargetPlan, excluded_source_directories
 from nyl.project.files.trees import RecordingTree
 from nyl.project.parsing.envelopes import split_documents
 

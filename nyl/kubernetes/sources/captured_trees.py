@@ -24,7 +24,7 @@ from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.git.trees import TreeEntry
-from nyl.kubernetes.sources.artifacts import FILE, LINK, TREE, Artifacts, title_of
+from nyl.kubernetes.sources.downloads import FILE, LINK, TREE, Artifacts, title_of
 from nyl.project.files.trees import WholeTree
 
 # Git's file modes.

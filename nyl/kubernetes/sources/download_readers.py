@@ -20,7 +20,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.kubernetes.sources.artifacts import Artifacts, title_of
+from nyl.kubernetes.sources.downloads import Artifacts, title_of
 from nyl.kubernetes.sources.vendor import Snapshot
 
 

@@ -23,7 +23,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.faults import point
 from nyl.core.system import write_atomically
-from nyl.kubernetes.sources.artifacts import title_of
+from nyl.kubernetes.sources.downloads import title_of
 from nyl.project.files.trees import WholeTree
 
 INDEX = "index.json"

@@ -15,7 +15,7 @@ from nyl.git.repository import Repository
 from nyl.kubernetes.expansion.expander import Expander
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, ExpansionProject
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.sources.artifacts import CachedArtifacts, GitFiles
+from nyl.kubernetes.sources.downloads import CachedArtifacts, GitFiles
 from tests.project.repositories import commit_all, new_repository
 from tests.support.environment import clean_environment
 from tests.support.kubernetes.charts import MemoryTree

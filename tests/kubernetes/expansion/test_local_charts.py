@@ -15,7 +15,7 @@ from nyl.kubernetes.expansion import local_charts
 from nyl.kubernetes.expansion.local_charts import ChartContent, packed, unpacked
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, ExpansionProject
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.sources.artifacts import CachedArtifacts
+from nyl.kubernetes.sources.downloads import CachedArtifacts
 from tests.kubernetes.expansion.building import component, expander, helm_chart
 from tests.support.environment import clean_environment
 from tests.support.kubernetes import charts as kubernetes_charts

@@ -12,7 +12,7 @@ from nyl.kubernetes.expansion import charts as downloads
 from nyl.kubernetes.expansion import local_charts
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, ExpansionProject
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.sources.artifacts import CachedArtifacts
+from nyl.kubernetes.sources.downloads import CachedArtifacts
 from tests.kubernetes.expansion.building import component, expander, helm_chart, manifest
 from tests.support.kubernetes.charts import MemoryTree, chart_files, packed
 from tests.support.kubernetes.tools import HELM_VERSIONS

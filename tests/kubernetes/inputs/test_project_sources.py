@@ -13,8 +13,8 @@ from nyl.git.objects import ObjectReader
 from nyl.git.worktree.status import worktree_changes
 from nyl.kubernetes.inputs.resolution import ProjectSources
 from nyl.kubernetes.inputs.sources import CarryFiles, GitLock, SourceFile
-from nyl.kubernetes.sources.artifacts import Artifacts, GitFiles
 from nyl.kubernetes.sources.download_readers import Direct, Vendored
+from nyl.kubernetes.sources.downloads import Artifacts, GitFiles
 from nyl.kubernetes.sources.vendor import Snapshot
 from nyl.project.files.trees import CommitTree, WorktreeTree
 from nyl.project.resources import RepositoryLocation

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from nyl.core.diagnostics import NylError
-from nyl.kubernetes.sources.artifacts import CachedArtifacts
 from nyl.kubernetes.sources.captured_trees import CapturedTree, CapturedTrees, packed_entries, unpacked_entries
 from nyl.kubernetes.sources.download_readers import Direct, Recorder, Vendored
+from nyl.kubernetes.sources.downloads import CachedArtifacts
 from nyl.kubernetes.sources.vendor import Snapshot, encode_index
 from tests.support.kubernetes.charts import MemoryTree
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from nyl.core.diagnostics import NylError
-from nyl.kubernetes.sources.artifacts import CachedArtifacts
 from nyl.kubernetes.sources.download_readers import Direct, Inspection, Recorder, Vendored
+from nyl.kubernetes.sources.downloads import CachedArtifacts
 from nyl.kubernetes.sources.vendor import Snapshot
 from tests.support.kubernetes.charts import MemoryTree
 
