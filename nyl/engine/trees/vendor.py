@@ -18,12 +18,12 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.prepare.publications import open_carry_files, open_publication, worktree_session
 from nyl.engine.prepare.workspace import Workspace
-from nyl.kubernetes.declared.session import RenderOptions, RenderSession, cached_artifacts
+from nyl.kubernetes.declared.session import RenderOptions, RenderSession, open_download_cache
 from nyl.kubernetes.model.resources import Publication
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.rendering.compiler import compile_target
 from nyl.kubernetes.sources.download_readers import Inspection, Recorder
-from nyl.kubernetes.sources.downloads import Artifacts, CachedArtifacts, title_of
+from nyl.kubernetes.sources.downloads import DownloadCache, DownloadReader, title_of
 from nyl.kubernetes.sources.vendor import (
     INDEX,
     Snapshot,
@@ -71,7 +71,7 @@ def _update_snapshot(workspace: Workspace, session: RenderSession, request: Vend
     folder = session.vendor_folder
     _check_not_ignored(workspace, folder)
     previous = _read_snapshot(session, ignores_errors=request.refresh)
-    downloads = cached_artifacts(session.cache_folder, session.options)
+    downloads = open_download_cache(session.cache_folder, session.options)
     recorder = Recorder(previous, elsewhere=downloads, is_refreshing=request.refresh)
     _render_all(workspace, session, recorder).raise_any()  # fills `recorder.digests` and `recorder.found`
     entries = planned_entries(previous.entries, recorder.digests, prune=request.prune)
@@ -86,7 +86,7 @@ def _update_snapshot(workspace: Workspace, session: RenderSession, request: Vend
 
 def _check_snapshot(workspace: Workspace, session: RenderSession, *, prune: bool) -> Report:
     snapshot = Snapshot.read(session.tree, session.vendor_folder)
-    download_cache = CachedArtifacts(session.cache_folder / "artifacts", offline=True)
+    download_cache = DownloadCache(session.cache_folder / "artifacts", offline=True)
     inspection = Inspection(snapshot, elsewhere=download_cache)
     render_errors = _render_all(workspace, session, inspection).diagnostics  # fills `inspection.used` and `.missing`
     # Each missing file gets its own error below.
@@ -127,7 +127,7 @@ def _report(
     return Report(ReportKind.OPERATION, diagnostics=diagnostics, operation=OPERATION, details=details)
 
 
-def _render_all(workspace: Workspace, session: RenderSession, collector: Artifacts) -> Problems:
+def _render_all(workspace: Workspace, session: RenderSession, collector: DownloadReader) -> Problems:
     """Render every target through a collector and return the errors."""
     problems = Problems()
     collecting_session = replace(session, collector=collector)

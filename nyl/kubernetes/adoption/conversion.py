@@ -61,7 +61,7 @@ from nyl.kubernetes.declared.groups import GROUP_FILE_STEM
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KEEP_LIVE_SECRET, KindScope, ObjectIdentity
 from nyl.kubernetes.model.resources import ProjectManagement, ReleaseDocument
-from nyl.kubernetes.rendering.selection import plan_target
+from nyl.kubernetes.rendering.selection import select_releases
 
 _DIRECTORIES = ("applications", "releases")
 _FLOAT_AS_INTEGER = b"%!d(float64="
@@ -90,7 +90,6 @@ class ConversionOutcome:
     settings: Mapping[str, Any] = field(default_factory=dict)
     """The settings that the Release's group needs, such as the sync policy."""
     objects: Sequence[ObjectIdentity] = ()
-    """The objects that the Release renders."""
 
     def skip(self, error: NylError) -> None:
         """Record why the Application is not converted."""
@@ -224,10 +223,10 @@ def _generated_applications(session: RenderSession, choice: TargetChoice) -> Ite
     """
     if choice.existing is None:
         return
-    plan = plan_target(session, choice.existing.target)
+    selection = select_releases(session, choice.existing.target)
     local_releases = session.declarations.releases
-    releases = [(release.group, release.document) for release in plan.releases.values()]
-    for group in plan.groups.values():
+    releases = [(release.group, release.document) for release in selection.releases.values()]
+    for group in selection.groups.values():
         if not group.source.is_remote:
             files = source_files(replace(group.source, exclude=()), local_releases)
             releases += [(group, local_releases[file]) for file in files]

@@ -24,12 +24,7 @@ from nyl.kubernetes.catalog.objects import (
     without_repeats,
 )
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.model.resources import (
-    ApplicationGroup,
-    AppProjectDefinition,
-    ProjectManagement,
-    ProjectTemplate,
-)
+from nyl.kubernetes.model.resources import ApplicationGroup, AppProjectDefinition, ProjectManagement, ProjectTemplate
 
 _NAMESPACE_KIND = {"group": "", "kind": "Namespace"}
 

@@ -90,7 +90,6 @@ def _metadata_and_spec(
 
 
 def _sync_policy(declared: Mapping[str, Any], defaults: SyncDefaults = SyncDefaults.SERVER_SIDE) -> dict[str, Any]:
-    """Add the default sync options to a declared sync policy."""
     return {**declared, "syncOptions": merged_options(_SYNC_OPTIONS[defaults], declared.get("syncOptions") or ())}
 
 

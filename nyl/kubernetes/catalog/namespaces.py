@@ -99,8 +99,6 @@ def managed_namespaces(
 
 
 class _Ownership(Struct, frozen=True):
-    """Resolves the owner of one Namespace."""
-
     name: str
     users: list[NamespaceUser]
     groups: Mapping[str, ApplicationGroup]

@@ -12,13 +12,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
-from nyl.kubernetes.model.resources import (
-    AppProjectDefinition,
-    ArgoCDInstance,
-    Cluster,
-    DeploymentTarget,
-    Destination,
-)
+from nyl.kubernetes.model.resources import AppProjectDefinition, ArgoCDInstance, Cluster, DeploymentTarget, Destination
 
 ARGOCD_API_VERSION = "argoproj.io/v1alpha1"
 RESOURCES_FINALIZER = "resources-finalizer.argocd.argoproj.io"
@@ -30,10 +24,8 @@ class CatalogContext(Struct, frozen=True):
 
     target: DeploymentTarget
     cluster: Cluster
-    """The destination cluster."""
     argocd: ArgoCDInstance
     argocd_cluster: Cluster
-    """The cluster that runs Argo CD."""
     repository: str
     """The URL that Argo CD reads the published tree from."""
     values: Mapping[str, Any]

@@ -12,9 +12,7 @@ from collections.abc import Iterable, Mapping
 from nyl.core.structs import replace
 from nyl.kubernetes.catalog.objects import without_repeats
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.model.resources import (
-    ResourcePolicy,
-)
+from nyl.kubernetes.model.resources import ResourcePolicy
 
 SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
 """The annotation that sets sync options, such as `Prune=false`, on an individual resource."""

@@ -35,7 +35,6 @@ from nyl.project.resources import GitRepository, ReleaseRecord, resolve_reposito
 
 _Document = Mapping[str, Any]
 _RESERVED_DIRECTORIES = (".git", ".github")
-"""Directories reserved by Git and the Git host."""
 _Resource = TypeVar("_Resource")
 
 

@@ -2,10 +2,9 @@
 
 A command such as `nyl render-tree` creates a `RenderSession`, passes it to the rendering functions, and closes it.
 
-In this module, an *artifact* is a remote input: a chart, a remote manifest, or a file at a pinned commit of another
-repository. A project can *vendor* its artifacts, which means committing copies of them. `vendor.mode` in nyl.toml
-determines whether rendering ignores those copies, prefers them or requires them. The session's `artifacts` and
-`git_trees` obey that setting. They are built from `vendored`, `git_files` and the download cache.
+A project can *vendor* its downloads, such as charts and files of other repositories, by committing copies of them.
+`vendor.mode` in nyl.toml determines whether rendering ignores those copies, prefers them or requires them. The
+session's `downloads` and `git_trees` obey that setting.
 """
 
 import posixpath
@@ -24,7 +23,7 @@ from nyl.kubernetes.expansion.helm import program_identity
 from nyl.kubernetes.inputs.sources import CarryFiles
 from nyl.kubernetes.sources.captured_trees import CapturedTrees, GitTrees
 from nyl.kubernetes.sources.download_readers import Vendored
-from nyl.kubernetes.sources.downloads import Artifacts, CachedArtifacts, GitFiles
+from nyl.kubernetes.sources.downloads import DownloadCache, DownloadReader, GitFiles
 from nyl.kubernetes.sources.filtered_files import rejecting_filtered
 from nyl.kubernetes.sources.vendor import Snapshot
 from nyl.project.config import VendorConfig, VendorMode
@@ -42,7 +41,7 @@ class RenderOptions(Struct, frozen=True):
 
     offline: bool = False
     refresh: bool = False
-    """Download cached artifacts again."""
+    """Ignore cached downloads."""
     no_cache: bool = False
     """Do not reuse rendered Releases."""
     concurrency: int = DEFAULT_CONCURRENCY
@@ -69,10 +68,9 @@ class RenderSession(Struct, frozen=True, dict=True):
     environ: Mapping[str, str]
     cancellation: CancellationToken = field(default_factory=CancellationToken)
     announce: Callable[[str], None] = lambda text: None
-    """Receives progress messages."""
     options: RenderOptions = RenderOptions()
-    collector: Artifacts | None = None
-    """Set by `nyl vendor` to record the artifacts in use. Every artifact is then read through it, in any mode."""
+    collector: DownloadReader | None = None
+    """Set by `nyl vendor` to record the downloads in use. Every download is then read through it, in any mode."""
     identity: ProjectIdentity | None = None
     """The project's repository and directory, which nyl records with the rendered manifests."""
     secrets: SecretsProvider | None = None
@@ -89,15 +87,15 @@ class RenderSession(Struct, frozen=True, dict=True):
             force_setattr(self, "tree", rejecting_filtered(self.tree, self.repository, self.unfiltered))
 
     @cached_property
-    def vendored(self) -> Artifacts | None:
-        """The reader of vendored artifacts, or None if vendoring is disabled. Raises NYL-VENDOR-CORRUPT."""
+    def vendored(self) -> DownloadReader | None:
+        """The reader of vendored downloads, or None if vendoring is disabled. Raises NYL-VENDOR-CORRUPT."""
         mode = self.project.config.vendor.mode
         if self.collector is not None:
             return self.collector
         if mode is VendorMode.DISABLED:
             return None
         copies = Snapshot.read(self.tree, self.vendor_folder)
-        fallback = None if mode is VendorMode.REQUIRED else cached_artifacts(self.cache_folder, self.options)
+        fallback = None if mode is VendorMode.REQUIRED else open_download_cache(self.cache_folder, self.options)
         return Vendored(copies, fallback)
 
     @cached_property
@@ -116,9 +114,9 @@ class RenderSession(Struct, frozen=True, dict=True):
         return CapturedTrees(self.git_files, self.vendored) if self.vendored is not None else self.git_files
 
     @cached_property
-    def artifacts(self) -> Artifacts:
-        """Reads artifacts through `vendored`, or through the download cache if vendoring is disabled."""
-        return self.vendored or cached_artifacts(self.cache_folder, self.options)
+    def downloads(self) -> DownloadReader:
+        """Reads downloads through `vendored`, or through the download cache if vendoring is disabled."""
+        return self.vendored or open_download_cache(self.cache_folder, self.options)
 
     @cached_property
     def known(self) -> Cache:
@@ -139,9 +137,9 @@ class RenderSession(Struct, frozen=True, dict=True):
         self.git_files.close()
 
 
-def cached_artifacts(cache_folder: Path, options: RenderOptions) -> CachedArtifacts:
+def open_download_cache(cache_folder: Path, options: RenderOptions) -> DownloadCache:
     """Return the download cache."""
-    return CachedArtifacts(cache_folder / "artifacts", offline=options.offline, refresh=options.refresh)
+    return DownloadCache(cache_folder / "artifacts", offline=options.offline, refresh=options.refresh)
 
 
 def vendor_folder(project_folder: str, vendor: VendorConfig) -> str:

@@ -48,8 +48,8 @@ class NamedApplication(Struct, frozen=True):
     location: Location
 
 
-class TargetProject(Struct, frozen=True):
-    """An Argo CD AppProject in the catalog of a target. It is unrelated to nyl's `Project`."""
+class TargetAppProject(Struct, frozen=True):
+    """An Argo CD AppProject in the catalog of a target."""
 
     target: str
     argocd_cluster: str
@@ -81,7 +81,7 @@ class _Catalogs(Struct, frozen=True):
     """The Applications and AppProjects of all targets, which must be unique within an Argo CD."""
 
     applications: Sequence[NamedApplication]
-    projects: Sequence[TargetProject]
+    projects: Sequence[TargetAppProject]
     clusters: Sequence[Cluster]
 
     def errors(self) -> list[NylError]:
@@ -132,7 +132,7 @@ class _TargetValidator:
         self._declarations_valid = not len(problems)  # So far, it has only the errors of the declarations.
         self.warnings: list[Diagnostic] = []
         self.applications: list[NamedApplication] = []
-        self.app_projects: list[TargetProject] = []
+        self.app_projects: list[TargetAppProject] = []
 
     def check(self, target: DeploymentTarget) -> None:
         try:
@@ -245,7 +245,7 @@ def target_projects(
     groups: Iterable[ApplicationGroup],
     own_url: str | None,
     problems: Problems,
-) -> Iterator[TargetProject]:
+) -> Iterator[TargetAppProject]:
     """Yield the groups' AppProjects and add errors to `problems`."""
     context = _catalog_context(declarations, target, own_url)
     for group in groups:
@@ -255,12 +255,12 @@ def target_projects(
             problems.add(error)
             continue
         if manifest is not None:
-            yield TargetProject(target.name, target.argocd_cluster, manifest)
+            yield TargetAppProject(target.name, target.argocd_cluster, manifest)
 
 
-def conflicting_projects(projects: Iterable[TargetProject]) -> Iterator[NylError]:
+def conflicting_projects(projects: Iterable[TargetAppProject]) -> Iterator[NylError]:
     """Yield NYL-CATALOG-CONFLICT for each AppProject that two targets define differently."""
-    first: dict[tuple[str, str], TargetProject] = {}
+    first: dict[tuple[str, str], TargetAppProject] = {}
     for project in projects:
         known = first.setdefault((project.argocd_cluster, str(project.manifest.identity)), project)
         if known.target == project.target or known.manifest.value == project.manifest.value:

@@ -15,21 +15,9 @@ from msgspec import Struct
 
 from nyl.core.clock import Backoff, attempts
 from nyl.core.structs import replace
-from nyl.kubernetes.direct.kubectl import (
-    KubectlVerb,
-    Phase,
-    task_succeeded,
-)
-from nyl.kubernetes.direct.live_cluster import (
-    FIELD_MANAGER,
-    ClusterError,
-    ClusterObject,
-    LiveCluster,
-    declared_scopes,
-)
-from nyl.kubernetes.model.manifests import (
-    ObjectIdentity,
-)
+from nyl.kubernetes.direct.kubectl import KubectlVerb, Phase, task_succeeded
+from nyl.kubernetes.direct.live_cluster import FIELD_MANAGER, ClusterError, ClusterObject, LiveCluster, declared_scopes
+from nyl.kubernetes.model.manifests import ObjectIdentity
 
 _CRD_TIMEOUT_SECONDS = 60
 
@@ -39,7 +27,6 @@ class Applier(Struct, frozen=True):
 
     cluster: LiveCluster
     announce: Callable[[str], None]
-    """Prints a progress message."""
     force_conflicts: bool = False
     hook_timeout: float | None = None
 

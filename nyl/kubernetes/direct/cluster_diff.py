@@ -7,20 +7,9 @@ example, so such an object is printed in full, as an added file.
 from collections.abc import Mapping, Sequence
 
 from nyl.core.structs import replace
-from nyl.kubernetes.direct.kubectl import (
-    KubectlVerb,
-    Phase,
-)
-from nyl.kubernetes.direct.live_cluster import (
-    ClusterError,
-    ClusterObject,
-    LiveCluster,
-    declared_scopes,
-)
-from nyl.kubernetes.model.manifests import (
-    ObjectIdentity,
-    manifest_bytes,
-)
+from nyl.kubernetes.direct.kubectl import KubectlVerb, Phase
+from nyl.kubernetes.direct.live_cluster import ClusterError, ClusterObject, LiveCluster, declared_scopes
+from nyl.kubernetes.model.manifests import ObjectIdentity, manifest_bytes
 
 _IMMUTABLE_ERRORS = ("field is immutable", "pod updates may not change")
 _OUTDATED_CRD_ERRORS = ("no matches for kind", "failed to create typed patch object", "is invalid")

@@ -41,7 +41,6 @@ class KubectlResult(Struct, frozen=True):
     stdout: str
     stderr: str
     differs: bool
-    """Whether `diff` found differences."""
     failure: str = ""
     """The error message, or '' on success."""
 

@@ -14,13 +14,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import Location
 from nyl.core.structs import replace
 from nyl.core.tracing import TracedError
-from nyl.kubernetes.direct.kubectl import (
-    Kubectl,
-    KubectlResult,
-    KubectlVerb,
-    Schedule,
-    schedule_of,
-)
+from nyl.kubernetes.direct.kubectl import Kubectl, KubectlResult, KubectlVerb, Schedule, schedule_of
 from nyl.kubernetes.direct.release import DirectObject
 from nyl.kubernetes.model.manifests import (
     KindName,

@@ -9,18 +9,9 @@ from collections.abc import Sequence
 
 import msgspec
 
-from nyl.kubernetes.direct.kubectl import (
-    KubectlVerb,
-)
-from nyl.kubernetes.direct.live_cluster import (
-    FIELD_MANAGER,
-    ClusterError,
-    ClusterObject,
-    LiveCluster,
-)
-from nyl.kubernetes.model.manifests import (
-    ObjectIdentity,
-)
+from nyl.kubernetes.direct.kubectl import KubectlVerb
+from nyl.kubernetes.direct.live_cluster import FIELD_MANAGER, ClusterError, ClusterObject, LiveCluster
+from nyl.kubernetes.model.manifests import ObjectIdentity
 
 
 class Inventory:

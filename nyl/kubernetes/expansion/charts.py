@@ -1,6 +1,6 @@
 """Load the Helm charts and the files of RemoteManifests that a Release needs for rendering.
 
-For a chart such as `web` 1.2.3 of `https://charts.example.com`, `Charts.chart` asks `Artifacts` for a cached or
+For a chart such as `web` 1.2.3 of `https://charts.example.com`, `Charts.chart` asks `DownloadReader` for a cached or
 vendored archive. If there is none, `Downloads` fetches it with Helm. `Charts.remote_file` loads a file likewise, over
 HTTPS. A chart directory, local or from Git, gets its missing dependencies in memory, like `helm dependency build`.
 """
@@ -45,7 +45,7 @@ from nyl.kubernetes.expansion.local_charts import (
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.repositories import ChartRepositories, download_error
 from nyl.kubernetes.model.yaml_reading import read_values
-from nyl.kubernetes.sources.downloads import CHART, Artifacts, GitFiles, manifest_key
+from nyl.kubernetes.sources.downloads import CHART, DownloadReader, GitFiles, manifest_key
 from nyl.project.files.paths import local_path
 
 if TYPE_CHECKING:
@@ -122,8 +122,8 @@ class Downloads:
 class Charts:
     """Loads charts and remote files. Thread-safe; concurrent requests for a chart share one download."""
 
-    def __init__(self, artifacts: Artifacts, downloads: Downloads) -> None:
-        self._artifacts = artifacts
+    def __init__(self, store: DownloadReader, downloads: Downloads) -> None:
+        self._store = store
         self._downloads = downloads
         self._loaded: dict[object, object] = {}
         self._locks: dict[object, threading.Lock] = {}
@@ -155,7 +155,7 @@ class Charts:
             return data
 
         with locate_errors(location):
-            data = self._artifacts.read(manifest_key(url, sha256), fetch)
+            data = self._store.read(manifest_key(url, sha256), fetch)
             _check_digest(data, sha256, title)  # a stored copy has not passed through `fetch`
             return data
 
@@ -169,7 +169,7 @@ class Charts:
             _check_pin(reference, data, title)
             return data
 
-        data = self._once(key, lambda: self._artifacts.read(key, fetch))
+        data = self._once(key, lambda: self._store.read(key, fetch))
         content = unpack_chart(data, title) if unpack else ChartContent({})
         return FoundChart(content, artifacts={key: hashlib.sha256(data).hexdigest()})
 

@@ -40,7 +40,7 @@ from nyl.kubernetes.expansion.kustomize_files import (
 from nyl.kubernetes.expansion.local_charts import ChartContent, packed, pinned_commit, unpacked
 from nyl.kubernetes.expansion.tree_reader import TreeReader
 from nyl.kubernetes.model.manifests import digest_of
-from nyl.kubernetes.sources.downloads import KUSTOMIZATION, MANIFEST, Artifacts, GitFiles
+from nyl.kubernetes.sources.downloads import KUSTOMIZATION, MANIFEST, DownloadReader, GitFiles
 from nyl.project.files.paths import local_path
 from nyl.project.files.trees import WholeTree
 
@@ -115,7 +115,7 @@ class Kustomize(Program):
 class KustomizeInput:
     """The files of one build, and a record of what was read, with which a cached render is checked for changes."""
 
-    store: Artifacts
+    store: DownloadReader
     """Keeps downloads, in the cache or vendored in the repository."""
     git: GitFiles
     downloads: Downloads

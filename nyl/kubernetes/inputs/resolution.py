@@ -37,7 +37,7 @@ from nyl.kubernetes.inputs.sources import (
     CarryFiles,
     GitLock,
     InputSources,
-    PublicationState,
+    PublishedCommit,
     SourceFile,
     check_path,
     input_digest,
@@ -48,7 +48,7 @@ from nyl.kubernetes.inputs.sources import (
 from nyl.kubernetes.model.resources import DeploymentTarget, InputDeclaration, ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.model.tree import CarriedFile
 from nyl.kubernetes.sources.download_readers import Direct
-from nyl.kubernetes.sources.downloads import Artifacts, GitFiles
+from nyl.kubernetes.sources.downloads import DownloadReader, GitFiles
 from nyl.project.files.paths import local_file, regular_file
 from nyl.project.files.trees import WholeTree
 
@@ -94,15 +94,14 @@ class ProjectSources(Struct, frozen=True, dict=True):
     tree: WholeTree
     git_files: GitFiles
     carry_files: CarryFiles
-    open_state: Callable[[], PublicationState]
-    """Reads the publication branch."""
-    artifacts: Artifacts = field(default_factory=Direct)
+    open_state: Callable[[], PublishedCommit]
+    artifacts: DownloadReader = field(default_factory=Direct)
     """Provides `fromGit` files from their vendored copies or fetches them, depending on the vendor policy."""
     vendor_folder: str | None = None
     """The directory of vendored files, relative to the repository root."""
 
     @cached_property
-    def state(self) -> PublicationState:
+    def state(self) -> PublishedCommit:
         """The target's publication branch, loaded on first use."""
         return self.open_state()
 
@@ -261,8 +260,6 @@ def binding_group(
 
 @dataclass
 class _Resolution:
-    """Resolves one target's inputs and collects errors."""
-
     context: BindingContext
     sources: InputSources
 

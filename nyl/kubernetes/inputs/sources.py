@@ -62,7 +62,7 @@ class GitLock(Struct, frozen=True):
         return f"@git/{self.repository.url}@{self.commit}/{self.path}"
 
 
-class PublicationState(Protocol):
+class PublishedCommit(Protocol):
     """The commit of the publication branch from which state files are read."""
 
     commit: str | None
@@ -78,7 +78,7 @@ class InputSources(Protocol):
     """Reads binding sources. Every method raises NylError on failure."""
 
     @property
-    def state(self) -> PublicationState:
+    def state(self) -> PublishedCommit:
         """The target's publication branch, accessed only if a binding needs it."""
 
     def file(self, path: str) -> SourceFile:

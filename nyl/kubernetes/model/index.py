@@ -130,20 +130,20 @@ def encode(index: Index) -> bytes:
     return (json.dumps(data, indent=2, sort_keys=True, ensure_ascii=False) + "\n").encode()
 
 
-def decode(data: bytes, place: str = INDEX_PATH) -> Index:
-    """Decode an index. `place` is only a label for the file in error messages, and is unrelated to `OwnerPlace`.
+def decode(data: bytes, label: str = INDEX_PATH) -> Index:
+    """Decode an index. `label` names the file in error messages.
 
     Raises NYL-TREE-INDEX for an unknown version or invalid content. A path outside the prefix is invalid, because it
     would allow unrelated files to be deleted.
     """
     try:
-        fields = _Fields(json.loads(data.decode(), object_pairs_hook=unique_keys), place)
+        fields = _Fields(json.loads(data.decode(), object_pairs_hook=unique_keys), label)
     except (ValueError, RecursionError) as error:
-        _reject(place, f"it is not valid JSON ({error})")
+        _reject(label, f"it is not valid JSON ({error})")
     version = fields.raw.get("version")
     if type(version) is not int or version != VERSION:
         _reject(
-            place,
+            label,
             f"it has version {version!r}, but only version {VERSION} is supported",
             "use the nyl version that wrote the index",
         )

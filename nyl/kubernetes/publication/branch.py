@@ -295,7 +295,6 @@ def _push(refs: RefStore, update: RefUpdate, go_on: Callable[[], bool]) -> PushR
 
 
 def _was_pushed(place: BranchPlace, commit: str, result: PushResult) -> bool:
-    """Check whether an unconfirmed push reached the branch."""
     try:
         tip = place.fetch_head()
         # The history is searched because another writer may already have pushed on top of the commit.

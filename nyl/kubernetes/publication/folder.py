@@ -33,7 +33,6 @@ _STAGED = f"{_METADATA}/.writing"
 """Temporary file for atomic writes. After a crash, the next writer replaces it."""
 _PENDING_INDEX = "_nyl/.pending.json"
 _BATCH = 500
-"""Number of files loaded into memory at a time."""
 
 
 class _ExistingTree(Struct, frozen=True):

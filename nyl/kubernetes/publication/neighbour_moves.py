@@ -35,7 +35,7 @@ def keeps_application(neighbour: Neighbour, application: TreeApplication) -> boo
     """Predict whether the neighbour's next publication will still have one of its published Applications."""
     if neighbour.is_ahead:  # It was published from this source commit or a later one, so no removal is pending.
         return True
-    if neighbour.declared.plan is None:
+    if neighbour.declared.selection is None:
         # Its declarations cannot be read, so guess. Before a move, users set `applicationDeletionPolicy: Orphan`, which
         # turns `cascades` off. Assume that such an Application is moving, and that any other stays.
         return application.cascades or application.is_catalog
@@ -49,7 +49,7 @@ def keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     found = neighbour.files.objects[key]
     application = found.application
     remaining_application = application if keeps_application(neighbour, application) else None
-    is_rendered = neighbour.declared.plan is not None and _unrendered_application(neighbour, application) is None
+    is_rendered = neighbour.declared.selection is not None and _unrendered_application(neighbour, application) is None
     if is_rendered:  # The declarations are known, and no longer have the object.
         return False
     # The Release cannot be rendered, so guess from the published object. Users protect an object before they move it,

@@ -34,7 +34,7 @@ from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.publication.applications import TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.rendering.compiler import CompiledReleases
-from nyl.kubernetes.rendering.selection import TargetPlan, plan_target, release_jobs
+from nyl.kubernetes.rendering.selection import TargetReleases, release_jobs, select_releases
 
 OpenPublication = Callable[[Publication], PublishedFolder]
 NO_FILES = TreeFiles((), lambda paths: {}, "")
@@ -57,13 +57,13 @@ class DeclaredTarget:
     open_publication: OpenPublication
 
     @cached_property
-    def plan(self) -> TargetPlan | None:
+    def selection(self) -> TargetReleases | None:
         """The groups and Releases, or None if they are invalid or unavailable."""
         try:
-            plan = plan_target(self.open_session(), self.target.target)
+            selection = select_releases(self.open_session(), self.target.target)
         except NylError:
             return None
-        return None if plan.missing_sources else plan
+        return None if selection.missing_sources else selection
 
     @cached_property
     def applications(self) -> Mapping[ReleaseAddress, str]:
@@ -86,7 +86,7 @@ class DeclaredTarget:
     @property
     def releases(self) -> Mapping[ReleaseAddress, GroupRelease]:
         """The Releases, if they are known."""
-        return self.plan.releases if self.plan else {}
+        return self.selection.releases if self.selection else {}
 
     @cached_property
     def objects(self) -> Mapping[ObjectKey, DeclaredObject]:
@@ -118,22 +118,22 @@ class DeclaredTarget:
 
     @cached_property
     def _results(self) -> Mapping[ReleaseAddress, RenderedRelease | NylError]:
-        if self.plan is None:
+        if self.selection is None:
             return {}
         try:
             # `UNKNOWN` leaves the values from units and promotions unresolved.
-            inputs = self.plan.inputs(lambda: self.open_publication(self.target.target.publication), UNKNOWN)
+            inputs = self.selection.inputs(lambda: self.open_publication(self.target.target.publication), UNKNOWN)
         except NylError:
             inputs = ResolvedInputs({}, {})
-        jobs = release_jobs(self.plan, inputs)
+        jobs = release_jobs(self.selection, inputs)
         jobs = {address: job for address, job in jobs.items() if _are_inputs_known(self.releases[address], inputs)}
         with suppress(NylError):
-            return CompiledReleases(self.plan.session, jobs).releases
+            return CompiledReleases(self.selection.session, jobs).releases
         # One broken Release fails the whole batch, so render them separately to get the others.
         results: dict[ReleaseAddress, RenderedRelease | NylError] = {}
         for address, job in jobs.items():
             try:
-                results |= CompiledReleases(self.plan.session, {address: job}).releases
+                results |= CompiledReleases(self.selection.session, {address: job}).releases
             except NylError as error:
                 results[address] = error
         return results

@@ -104,7 +104,7 @@ def update_warnings(
     has_central_argocd = bool(declarations.argocd_instances)
     warnings: list[Diagnostic] = []
     for abandoned in _abandoned_trees(tree, published, declarations):
-        if warning := overlap_warning(abandoned, new, is_central=has_central_argocd):
+        if warning := overlap_warning(abandoned, new, has_central_argocd=has_central_argocd):
             warnings.append(warning)
     # A write can remove objects too: the catalog defines each Application, and a placeholder marks an empty Release.
     may_remove_objects = bool(changes.removed) or any(

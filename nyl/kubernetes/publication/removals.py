@@ -173,17 +173,16 @@ def restoration_warnings(new: TreeFiles, restored: Collection[str]) -> Iterator[
         )
 
 
-def overlap_warning(other: TreeFiles, new: TreeFiles, *, is_central: bool) -> Diagnostic | None:
+def overlap_warning(other: TreeFiles, new: TreeFiles, *, has_central_argocd: bool) -> Diagnostic | None:
     """Warn if `other`, an abandoned tree on the same branch, defines the same Applications as the new tree.
 
-    `is_central` means that one Argo CD manages all clusters. Otherwise, each cluster has its own Argo CD, so only
-    Applications with the same destination cluster conflict.
+    If each cluster has its own Argo CD, only Applications with the same destination cluster conflict.
     """
     shared = []
     for file, application in other.applications.items():
         if file not in new.applications:
             continue
-        if is_central or application.cluster == new.applications[file].cluster:
+        if has_central_argocd or application.cluster == new.applications[file].cluster:
             shared.append(application)
     if not shared:
         return None

@@ -37,7 +37,7 @@ from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree, path_collisions
 from nyl.kubernetes.rendering.catalog_objects import catalog_objects
 from nyl.kubernetes.rendering.release_conflicts import check_folders, check_includes, check_objects
-from nyl.kubernetes.rendering.selection import TargetPlan
+from nyl.kubernetes.rendering.selection import TargetReleases
 from nyl.kubernetes.rendering.tree_warnings import (
     argocd_warnings,
     kinds_of_unknown_scope,
@@ -64,7 +64,7 @@ class _File(Struct, frozen=True):
 class TreeAssembly(Struct, frozen=True):
     """The parts of a tree. `plan` has the target's declared Releases, and `releases` what each of them rendered."""
 
-    plan: TargetPlan
+    plan: TargetReleases
     inputs: ResolvedInputs
     releases: Mapping[ReleaseAddress, RenderedRelease]
 
@@ -155,12 +155,12 @@ class TreeAssembly(Struct, frozen=True):
 
     def namespace_users(self) -> Iterator[NamespaceUser]:
         """Yield, for each Release, the namespaces that it deploys to and the Namespace objects that it defines."""
-        for address, planned in self.plan.releases.items():
+        for address, declared in self.plan.releases.items():
             release = self.releases[address]
-            destination = (planned.destination,) if planned.destination else ()
+            destination = (declared.destination,) if declared.destination else ()
             namespaces = (*destination, *release.spec.additional_namespaces)
             authored = authored_namespaces((facts.identity, facts.origin) for facts in release.files.values())
-            yield NamespaceUser(address, planned.group, planned.document.location, namespaces, dict(authored))
+            yield NamespaceUser(address, declared.group, declared.document.location, namespaces, dict(authored))
 
     def _folder_of(self, namespace: ManagedNamespace) -> str:
         return self.plan.folders[namespace.owner] if namespace.owner else dedicated_folder(namespace.name)

@@ -33,23 +33,23 @@ from nyl.kubernetes.declared.group_releases import GroupRelease
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import ReleaseAddress, SyncDefaults
 from nyl.kubernetes.rendering.previews import without_protection
-from nyl.kubernetes.rendering.selection import TargetPlan
+from nyl.kubernetes.rendering.selection import TargetReleases
 
 _Overrides = Mapping[ReleaseAddress, Mapping[str, Any]]
 """The `spec.applicationOverride` of each Release."""
 
 
 def catalog_objects(
-    plan: TargetPlan, overrides: _Overrides, managed: Collection[ManagedNamespace], problems: Problems
+    selection: TargetReleases, overrides: _Overrides, managed: Collection[ManagedNamespace], problems: Problems
 ) -> list[Manifest]:
     """Build the catalog, and add any errors to `problems`. `managed` are the Namespaces that nyl generates."""
     try:
-        context = _catalog_context(plan)
+        context = _catalog_context(selection)
     except NylError as error:
         problems.add(error)
         return []
     manifests = []
-    for build in _catalog_builders(plan, context, overrides, managed):
+    for build in _catalog_builders(selection, context, overrides, managed):
         try:
             manifest = build()
         except NylError as error:
@@ -66,13 +66,13 @@ def catalog_objects(
 
 
 def _catalog_builders(
-    plan: TargetPlan, context: CatalogContext, overrides: _Overrides, managed: Collection[ManagedNamespace]
+    selection: TargetReleases, context: CatalogContext, overrides: _Overrides, managed: Collection[ManagedNamespace]
 ) -> Iterator[Callable[[], Manifest | None]]:
     """Yield a function that builds each catalog object, so that the caller can continue after one of them raises."""
-    names = ApplicationNames(plan.target.context)
-    for group in plan.groups.values():
+    names = ApplicationNames(selection.target.context)
+    for group in selection.groups.values():
         yield partial(app_project, context, group)
-    for address, release in plan.releases.items():
+    for address, release in selection.releases.items():
         yield partial(_release_application, context, names, release, overrides[address])
     for namespace in managed:
         if namespace.owner is None:
@@ -90,35 +90,35 @@ def _release_application(
     return with_matching_diff(manifest) if group.sync_defaults is SyncDefaults.SERVER_SIDE else manifest
 
 
-def _catalog_context(plan: TargetPlan) -> CatalogContext:
+def _catalog_context(selection: TargetReleases) -> CatalogContext:
     """Build the catalog context. Raises NYL-REPOSITORY-UNKNOWN if the publication has no URL."""
-    target = plan.target
-    declarations = plan.session.declarations
+    target = selection.target
+    declarations = selection.session.declarations
     return CatalogContext(
         target=target.target,
         cluster=target.cluster,
         argocd=target.argocd,
         argocd_cluster=declarations.clusters[target.argocd_cluster],
-        repository=_repository_url(plan),
+        repository=_repository_url(selection),
         values=target.values,
         projects=declarations.projects,
     )
 
 
-def _repository_url(plan: TargetPlan) -> str:
+def _repository_url(selection: TargetReleases) -> str:
     """Return the URL from which Argo CD reads the manifests: the target's repository, or else the project's."""
-    publication = plan.target.target.publication
+    publication = selection.target.target.publication
     if publication.repository is not None:
         return publication.repository.url
-    origin_url = project_url(plan.session.repository)
+    origin_url = project_url(selection.session.repository)
     if origin_url is not None:
         return shared_url(origin_url)
-    checked_remote_name(plan.session.repository)  # raises a more specific error if the remote is only ambiguous
-    location = plan.target.target.location
+    checked_remote_name(selection.session.repository)  # raises its own error if the remote is ambiguous
+    location = selection.target.target.location
     raise NylError(
         Code.REPOSITORY_UNKNOWN,
-        f"{location}: cannot determine the repository URL for Argo CD: DeploymentTarget {plan.target.name} publishes "
-        "to the project's repository, which has no remote.",
+        f"{location}: cannot determine the repository URL for Argo CD: DeploymentTarget {selection.target.name} "
+        "publishes to the project's repository, which has no remote.",
         "set `spec.publication.repositoryRef` to a GitRepository, or run `git remote add origin <url>`",
         location=location,
     )

@@ -1,6 +1,6 @@
 """Render all Releases of a DeploymentTarget, and assemble them into one directory of manifests.
 
-`compile_target` finds the Releases, resolves their inputs and calls `compile_plan`. An unchanged Release is taken
+`compile_target` finds the Releases, resolves their inputs and calls `compile_releases`. An unchanged Release is taken
 from the local cache or, with `reuse`, copied from the published branch. The others are rendered.
 
 Releases depend on each other only through CustomResourceDefinitions, which determine whether a kind is namespaced (its
@@ -17,7 +17,7 @@ from nyl.core.system import collector_paused
 from nyl.core.text import counted
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.inputs.resolution import ResolvedInputs
-from nyl.kubernetes.inputs.sources import PublicationState
+from nyl.kubernetes.inputs.sources import PublishedCommit
 from nyl.kubernetes.model.layout import RenderedRelease
 from nyl.kubernetes.model.manifests import KindName, KindScope, digest_of
 from nyl.kubernetes.model.resources import DeploymentTarget, ReleaseAddress
@@ -25,35 +25,37 @@ from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.rendering.assembly import ReleaseBytes, TreeAssembly
 from nyl.kubernetes.rendering.jobs import ReleaseCache, ReleaseJob
 from nyl.kubernetes.rendering.reuse import PublishedReleases, Reuse, release_record
-from nyl.kubernetes.rendering.selection import TargetPlan, plan_target, release_jobs
+from nyl.kubernetes.rendering.selection import TargetReleases, release_jobs, select_releases
 
 
 def compile_target(
-    session: RenderSession, target: DeploymentTarget, open_state: Callable[[], PublicationState]
+    session: RenderSession, target: DeploymentTarget, open_published_tree: Callable[[], PublishedCommit]
 ) -> RenderedTree:
-    """Render a target. `open_state` opens its published files, and is called only if an input is read from them.
+    """Render a target. `open_published_tree` is called only if an input is read from that tree.
 
     Raises all errors of the first stage that fails: groups, inputs, Releases or assembly.
     """
     with collector_paused():
-        plan = plan_target(session, target)
-        return compile_plan(plan, plan.inputs(open_state))
+        selection = select_releases(session, target)
+        return compile_releases(selection, selection.inputs(open_published_tree))
 
 
-def compile_plan(plan: TargetPlan, inputs: ResolvedInputs, reuse: Reuse | None = None) -> RenderedTree:
+def compile_releases(selection: TargetReleases, inputs: ResolvedInputs, reuse: Reuse | None = None) -> RenderedTree:
     """Render a target whose Releases and inputs are known. `reuse` allows copying Releases from the branch."""
-    session = plan.session
-    target = plan.target
+    session = selection.session
+    target = selection.target
     with collector_paused():
-        jobs = release_jobs(plan, inputs)
+        jobs = release_jobs(selection, inputs)
         releases = counted(len(jobs), "Release")
         session.announce(f"rendering {releases} of DeploymentTarget {target.name}")
-        compiled = CompiledReleases(session, jobs, PublishedReleases(plan, reuse) if reuse else None)
+        compiled = CompiledReleases(session, jobs, PublishedReleases(selection, reuse) if reuse else None)
         reason = "unchanged" if reuse else "cached"
         rest = f"; the rest are {reason}" if compiled.rendered < len(jobs) else ""
         session.announce(f"rendered {compiled.rendered} of {releases}{rest}")
-        assembly = TreeAssembly(plan, inputs, compiled.releases)
-        return replace(assembly.tree(compiled.contents(plan.folders)), records=partial(compiled.records, plan))
+        assembly = TreeAssembly(selection, inputs, compiled.releases)
+        return replace(
+            assembly.tree(compiled.contents(selection.folders)), records=partial(compiled.records, selection)
+        )
 
 
 class CompiledReleases:
@@ -70,7 +72,7 @@ class CompiledReleases:
         self._jobs = jobs
         self._published = published
         self._cache = ReleaseCache(
-            session.known, lambda tools: digest_of(session.versions_of(tools)), session.artifacts
+            session.known, lambda tools: digest_of(session.versions_of(tools)), session.downloads
         )
         self._rendered: set[ReleaseAddress] = set()
         self._releases: dict[ReleaseAddress, RenderedRelease] = {}
@@ -96,12 +98,12 @@ class CompiledReleases:
             for address, release in self._releases.items()
         ]
 
-    def records(self, plan: TargetPlan) -> dict[str, Any]:
+    def records(self, selection: TargetReleases) -> dict[str, Any]:
         """Return the records with which a later run can reuse these Releases, for `_nyl/index.json`."""
         return {
             str(address): record
             for address, job in self._jobs.items()
-            if (record := release_record(plan, job, self._releases[address]))
+            if (record := release_record(selection, job, self._releases[address]))
         }
 
     def _compile(self) -> None:

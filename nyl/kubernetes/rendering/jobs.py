@@ -7,7 +7,6 @@ A `ReleaseJob` combines a `BundleSource`, which locates these files, with the `R
 a `BundleText`. Running the job produces a `FreshRelease`, which `ReleaseCache` stores as a `CachedRelease`.
 
 A DeploymentTarget has one `BundleTemplates`, whose `with_inputs` returns the `ReleaseTemplates` of each Release.
-Names with `helm` in them cover both external tools: Helm and Kustomize.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -24,7 +23,7 @@ from nyl.kubernetes.model.layout import RenderedRelease
 from nyl.kubernetes.model.manifests import digest_of
 from nyl.kubernetes.model.resources import ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.rendering.previews import PreviewScope
-from nyl.kubernetes.sources.downloads import Artifacts
+from nyl.kubernetes.sources.downloads import DownloadReader
 from nyl.kubernetes.sources.includes import IncludeGlobs
 from nyl.project.files.trees import WholeTree
 from nyl.project.parsing.envelopes import has_template_tags
@@ -35,7 +34,6 @@ if TYPE_CHECKING:
     from nyl.project.templating.jinja import TemplateContext, TemplateEngine
 
 _MOST_CHARACTERS = 64 * 1024 * 1024
-"""Maximum length of one rendered file."""
 _MAX_STEPS = 2_000_000
 """Maximum number of loop iterations and calls in the template of one file."""
 FORMAT = 7
@@ -213,13 +211,13 @@ class CachedRelease(Struct, frozen=True):
 class ReleaseCache:
     """Stores Releases by job key. File contents are stored separately and loaded on demand."""
 
-    def __init__(self, cache: Cache, helm: str | Callable[[Sequence[str]], str], artifacts: Artifacts) -> None:
-        """`helm` maps the names of a Release's tools to a fingerprint of their versions, or is a fixed fingerprint."""
+    def __init__(self, cache: Cache, tools: str | Callable[[Sequence[str]], str], store: DownloadReader) -> None:
+        """`tools` maps the names of a Release's tools to a fingerprint of their versions, or is a fixed fingerprint."""
         version = f"{__version__}/{FORMAT}"
         self._record_table = CacheTable[CachedRelease](cache, "releases", version, CachedRelease)
         self._body_table = CacheTable[bytes](cache, "release-files", version, bytes)
-        self._tools_fingerprint = helm if callable(helm) else lambda _: helm
-        self._artifacts = artifacts
+        self._tools_fingerprint = tools if callable(tools) else lambda _: tools
+        self._store = store
         self._listing_digests: dict[tuple[int, str], str] = {}
         self._pending_records: dict[str, CachedRelease] = {}
         self._pending_bodies: dict[str, bytes] = {}
@@ -261,7 +259,7 @@ class ReleaseCache:
         tree = job.source.tree
         if record.helm and record.helm != self._tools_fingerprint(record.release.tools):
             return False
-        if any(self._artifacts.digest(key) != digest for key, digest in record.release.artifacts.items()):
+        if any(self._store.digest(key) != digest for key, digest in record.release.artifacts.items()):
             return False
         for path, object_id in record.identities.items():
             entry = tree.entry(path)

@@ -21,11 +21,7 @@ from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.expansion.expander import Expander
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, is_expandable
 from nyl.kubernetes.model.layout import RenderedRelease
-from nyl.kubernetes.model.manifests import (
-    KindName,
-    KindScope,
-    declared_scope,
-)
+from nyl.kubernetes.model.manifests import KindName, KindScope, declared_scope
 from nyl.kubernetes.rendering.bundles import Bundle, read_bundle
 from nyl.kubernetes.rendering.jobs import FreshRelease, ReleaseJob
 from nyl.kubernetes.rendering.release_files import NamespaceRules, Placement, ReleaseFiles
@@ -74,9 +70,8 @@ def render_releases(
 
 
 def _open_expander(session: RenderSession) -> Expander:
-    """Create an expander. The caller must close it."""
     return Expander(
-        session.artifacts,
+        session.downloads,
         session.git_files,
         session.environ,
         session.cache,

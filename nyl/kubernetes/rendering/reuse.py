@@ -39,7 +39,7 @@ from nyl.kubernetes.model.manifests import KindName, KindScope, Manifest, digest
 from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.model.yaml_reading import read_manifests
 from nyl.kubernetes.rendering.jobs import FORMAT, FreshRelease, ReleaseJob, listing_digest
-from nyl.kubernetes.rendering.selection import TargetPlan
+from nyl.kubernetes.rendering.selection import TargetReleases
 
 _METADATA = re.compile(rb"^metadata:\n(?: .*\n|\n)*", re.MULTILINE)
 """Matches the top-level `metadata:` line and the indented or empty lines after it."""
@@ -109,7 +109,7 @@ class ToolChange(Struct, frozen=True, order=True):
 class PublishedReleases(Struct, frozen=True, dict=True):
     """The Releases that are recorded in a target's published tree."""
 
-    plan: TargetPlan
+    plan: TargetReleases
     reuse: Reuse
 
     def has(self, job: ReleaseJob) -> bool:
@@ -162,13 +162,13 @@ class PublishedReleases(Struct, frozen=True, dict=True):
             return {}  # Publishing reports the invalid index later.
 
 
-def release_record(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) -> dict[str, Any] | None:
+def release_record(selection: TargetReleases, job: ReleaseJob, release: RenderedRelease) -> dict[str, Any] | None:
     """Return a Release's entry for the index, or None if it must always be rendered."""
     if not (release.tools or release.artifacts):
         return None  # It has only plain manifests, and reading those already renders them.
     if any(warning.quotes_value for warning in release.warnings):
         return None  # The record would store the warning, and the quoted value may be a password.
-    version_outputs = plan.session.versions_of(release.tools)
+    version_outputs = selection.session.versions_of(release.tools)
     versions = {tool: version_number(output) for tool, output in version_outputs.items() if output}
     if not all(versions.values()):
         return None  # A tool printed no recognizable version number.
@@ -176,7 +176,7 @@ def release_record(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) 
     # Warnings about template values are not stored, because reading the dependencies produces them again.
     warnings = (warning for warning in release.warnings if warning.code is not Code.TEMPLATE_VALUE)
     record = _Record(
-        digest=_digest(plan, job, release),
+        digest=_digest(selection, job, release),
         versions={"nyl": __version__, **versions},
         documents=[_Document(source, list(paths)) for source, paths in by_source],
         defined_kinds={_format_kind(kind): scope for kind, scope in release.scopes.items()},
@@ -225,8 +225,8 @@ def _has_changed_files(before: _Record, after: _Record, changed_paths: Collectio
     return before.files != after.files or any(path.endswith(endings) for path in changed_paths)
 
 
-def _digest(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) -> str:
-    versions = [__version__, FORMAT, plan.session.versions_of(release.tools)]
+def _digest(selection: TargetReleases, job: ReleaseJob, release: RenderedRelease) -> str:
+    versions = [__version__, FORMAT, selection.session.versions_of(release.tools)]
     reads = [sorted(each.items()) for each in (release.sources, release.artifacts, release.links, release.includes)]
     listings = {folder: listing_digest(job.source.tree, folder) for folder in sorted(release.folders)}
     result = [release.files, sorted(release.scopes.items()), sorted(release.open_kinds.items()), release.warnings]

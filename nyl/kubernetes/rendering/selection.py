@@ -1,4 +1,4 @@
-"""Determine which Releases a target renders, and with which inputs. The result is unrelated to `nyl plan`.
+"""Determine which Releases a target renders, and with which inputs.
 
 Suppose that a project declares these three resources:
 
@@ -9,8 +9,8 @@ Suppose that a project declares these three resources:
 
 Rendering `staging` then takes three steps:
 
-1. `plan_target` finds `shop` and `shop/web`, and returns them as a `TargetPlan`.
-2. `TargetPlan.inputs` gets the value of `replicas` from the target's *binding* for that input. A binding is a value,
+1. `select_releases` finds `shop` and `shop/web`, and returns them as a `TargetReleases`.
+2. Its `inputs` method gets the value of `replicas` from the target's *binding* for that input. A binding is a value,
    such as `{value: 3}`, or says where to read one, such as `fromFile`, `fromGit` or `fromUnit`.
 3. `release_jobs` returns a *job* for `shop/web`: its files, its inputs and the cluster's settings. `compiler.py` runs
    the jobs to produce the manifests.
@@ -38,7 +38,7 @@ from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target, o
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.inputs.bindings import BindingContext
 from nyl.kubernetes.inputs.resolution import ProjectSources, ResolvedInputs, resolve_inputs
-from nyl.kubernetes.inputs.sources import InputSources, PublicationState, UnitValues
+from nyl.kubernetes.inputs.sources import InputSources, PublishedCommit, UnitValues
 from nyl.kubernetes.model.layout import release_folder
 from nyl.kubernetes.model.manifests import digest_of
 from nyl.kubernetes.model.resources import ApplicationGroup, DeploymentTarget, ReleaseAddress, ReleaseDocument
@@ -52,14 +52,14 @@ from nyl.project.resources import RepositoryLocation, resolve_repository
 from nyl.project.unreadable import Unreadable
 
 
-def plan_target(session: RenderSession, target: DeploymentTarget) -> "TargetPlan":
+def select_releases(session: RenderSession, target: DeploymentTarget) -> "TargetReleases":
     """Find the groups that a target selects, and their Releases.
 
     Raises NylError if a group is invalid, the target overlaps another one (NYL-TARGET-OVERLAP), or a Release's name or
     file is used twice (NYL-RELEASE-TAKEN).
     """
     problems = Problems()
-    effective = effective_target(session.declarations, target)  # adds its Cluster, Argo CD instance and values
+    effective = effective_target(session.declarations, target)
     project_url = own_place(session.repository)
     for overlap in overlaps_of(target, session.declarations.targets.values(), project_url):
         problems.add(overlap)
@@ -85,7 +85,7 @@ def plan_target(session: RenderSession, target: DeploymentTarget) -> "TargetPlan
         *empty_selector(session.declarations, target),
         *empty_groups(enabled.values(), releases, tree_of, missing_directories.append),
     )
-    return TargetPlan(
+    return TargetReleases(
         session=session,
         target=effective,
         groups=enabled,
@@ -97,12 +97,12 @@ def plan_target(session: RenderSession, target: DeploymentTarget) -> "TargetPlan
     )
 
 
-class TargetPlan(Struct, frozen=True, dict=True):
+class TargetReleases(Struct, frozen=True, dict=True):
     """The groups and Releases of one target."""
 
     session: RenderSession
     target: EffectiveTarget
-    """The DeploymentTarget (`target.target`), its Cluster, Argo CD instance and template variables (`context`)."""
+    """The DeploymentTarget with its Cluster, Argo CD instance and template variables (`context`)."""
     groups: Mapping[str, ApplicationGroup]
     """The enabled groups, by name."""
     disabled: frozenset[str]
@@ -110,7 +110,6 @@ class TargetPlan(Struct, frozen=True, dict=True):
     releases: Mapping[ReleaseAddress, GroupRelease]
     """Each Release's declaration (`document`) and its group."""
     remote: RemoteReleases
-    """Reads the files of remote groups."""
     warnings: tuple[Diagnostic, ...] = ()
     missing_sources: tuple[NylError, ...] = ()
     """An error for each group whose directory is missing. `nyl diff-tree` only warns, but writing the tree fails."""
@@ -145,15 +144,16 @@ class TargetPlan(Struct, frozen=True, dict=True):
         folders = frozenset(self.folders.values())
         return BindingContext.within(session.project, self.target.target, repositories, folders, project_url)
 
-    def inputs(self, open_state: Callable[[], PublicationState], units: UnitValues | None = None) -> ResolvedInputs:
+    def inputs(
+        self, open_published_tree: Callable[[], PublishedCommit], units: UnitValues | None = None
+    ) -> ResolvedInputs:
         """Return the values of all Releases' inputs.
 
-        `open_state` opens the target's branch, for bindings that read a file which is already published there. It is
-        unrelated to nyl's state. `units` has the values for `fromUnit` bindings, which are rejected without it.
+        `units` has the values for `fromUnit` bindings, which are rejected without it.
         """
         context = replace(self.binding_context, units=units)
         documents = {address: release.document for address, release in self.releases.items()}
-        return resolve_inputs(context, documents, self.disabled, input_sources(self.session, open_state))
+        return resolve_inputs(context, documents, self.disabled, input_sources(self.session, open_published_tree))
 
     def sources(self) -> dict[str, str]:
         """Return the SHA-256, by path, of the configuration files on which the target's manifests depend.
@@ -187,44 +187,42 @@ class TargetPlan(Struct, frozen=True, dict=True):
                 yield resolve_repository(binding.get("fromGit", {}), self.session.declarations.repositories)
 
 
-def input_sources(session: RenderSession, open_state: Callable[[], PublicationState]) -> InputSources:
+def input_sources(session: RenderSession, open_published_tree: Callable[[], PublishedCommit]) -> InputSources:
     """Return the reader for the files that bindings name: in the project, another repository or the target's branch.
 
-    `open_state` opens that branch, and is called only if a binding needs it.
+    `open_published_tree` is called only if a binding needs it.
     """
     tree = session.tree
     vendor = session.vendor_folder
-    return ProjectSources(tree, session.git_files, session.carry_files, open_state, session.artifacts, vendor)
+    return ProjectSources(tree, session.git_files, session.carry_files, open_published_tree, session.downloads, vendor)
 
 
-def release_jobs(plan: TargetPlan, inputs: ResolvedInputs) -> dict[ReleaseAddress, ReleaseJob]:
+def release_jobs(selection: TargetReleases, inputs: ResolvedInputs) -> dict[ReleaseAddress, ReleaseJob]:
     """Create a job for each Release."""
-    factory = _JobFactory(plan)
-    return {address: factory.job(release, inputs.values(address)) for address, release in plan.releases.items()}
+    factory = _JobFactory(selection)
+    return {address: factory.job(release, inputs.values(address)) for address, release in selection.releases.items()}
 
 
 class _JobFactory:
-    """Creates jobs that share the target's templates and settings."""
-
-    def __init__(self, plan: TargetPlan) -> None:
-        self._plan = plan
-        self._templates = BundleTemplates(plan.target.context)
-        self._context_digest = digest_of(plan.target.context)
-        self._project = expansion_project(plan.session.tree, plan.session.project.config)
-        self._excluded_directories = excluded_source_directories(plan.session)
+    def __init__(self, selection: TargetReleases) -> None:
+        self._selection = selection
+        self._templates = BundleTemplates(selection.target.context)
+        self._context_digest = digest_of(selection.target.context)
+        self._project = expansion_project(selection.session.tree, selection.session.project.config)
+        self._excluded_directories = excluded_source_directories(selection.session)
 
     def job(self, release: GroupRelease, values: Mapping[str, Any] | None) -> ReleaseJob:
         """Create the job of a Release. `values` are its inputs, or None if it declares none."""
         # `files` locates the Release's file and those that it includes. `project` says where to find charts and
         # components. For a remote group, both come from its repository.
-        remote = self._plan.remote.source(release.group)
+        remote = self._selection.remote.source(release.group)
         if remote is None:
-            files = BundleSource(self._plan.session.tree, release.document, left_out=self._excluded_directories)
+            files = BundleSource(self._selection.session.tree, release.document, left_out=self._excluded_directories)
             project = self._project
         else:
             files = BundleSource(remote.tree, release.document, left_out=(), origin=remote.shown)
             project = remote.project
-        cluster = self._plan.target.cluster
+        cluster = self._selection.target.cluster
         return ReleaseJob(
             address=release.address,
             source=files,
@@ -241,7 +239,7 @@ class _JobFactory:
 
     def _preview_scope(self, release: GroupRelease) -> PreviewScope | None:
         """Return the preview that the Release is rendered for, or None for an ordinary target."""
-        target = self._plan.target.target
+        target = self._selection.target.target
         # A preview renders its own copy of a declared target. `copy_of` is the name of the original.
         belongs_to_preview = bool(target.copy_of)
         return PreviewScope.of(target.name, release) if belongs_to_preview else None
@@ -257,7 +255,7 @@ class _JobFactory:
 
         Included files and charts are known only after rendering, so the cache compares those separately.
         """
-        cluster = self._plan.target.cluster
+        cluster = self._selection.target.cluster
         release_file = files.tree.entry(files.entry_file)
         content_id = release_file.oid if release_file else ""
         preview = self._preview_scope(release)

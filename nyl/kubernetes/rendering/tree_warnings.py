@@ -18,13 +18,11 @@ from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.core.text import nearest
 from nyl.kubernetes.catalog.project_rules import permission_warnings
 from nyl.kubernetes.declared.group_releases import source_files
-from nyl.kubernetes.model.layout import (
-    RenderedRelease,
-)
+from nyl.kubernetes.model.layout import RenderedRelease
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KindName, Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts
-from nyl.kubernetes.rendering.selection import TargetPlan, excluded_source_directories
+from nyl.kubernetes.rendering.selection import TargetReleases, excluded_source_directories
 from nyl.project.files.trees import RecordingTree
 from nyl.project.parsing.envelopes import split_documents
 
@@ -75,7 +73,7 @@ def _similar_kind(group: str, kind: str) -> str | None:
 
 
 def argocd_warnings(
-    plan: TargetPlan,
+    selection: TargetReleases,
     releases: Mapping[ReleaseAddress, RenderedRelease],
     generated: Collection[Manifest],
     files: Mapping[str, FileFacts],
@@ -88,7 +86,7 @@ def argocd_warnings(
     unknown = kinds_of_unknown_scope(releases.values())
 
     def objects_in(source_path: str) -> Iterator[ObjectIdentity]:
-        directory = source_path.removeprefix(f"{plan.target.target.publication.prefix}/")
+        directory = source_path.removeprefix(f"{selection.target.target.publication.prefix}/")
         # "0" is the character after "/", so this slice of the sorted paths is everything under the directory.
         for path in paths[bisect_left(paths, f"{directory}/") : bisect_left(paths, f"{directory}0")]:
             identity = files[path].identity
@@ -100,23 +98,23 @@ def argocd_warnings(
                 yield identity
 
     catalog = [manifest for manifest in generated if manifest.value["kind"] != "Namespace"]
-    yield from permission_warnings(catalog, plan.target.argocd.namespace, objects_in)
+    yield from permission_warnings(catalog, selection.target.argocd.namespace, objects_in)
     for address, release in releases.items():
         if (size := sum(release.sizes)) > _MAX_APPLICATION_BYTES:
-            location = plan.releases[address].document.location
+            location = selection.releases[address].document.location
             message = f"{location}: Release {address} renders {size / 1e6:.1f} MB; Argo CD's default limit is 10 MB."
             fix = "split the Release, or raise `reposerver.max.combined.directory.manifests.size` in Argo CD"
             yield Diagnostic(Code.ARGOCD_REJECTS, message, fix, Severity.WARNING, location=location)
 
 
-def unused_manifests(plan: TargetPlan, used: Collection[str]) -> Iterator[Diagnostic]:
+def unused_manifests(selection: TargetReleases, used: Collection[str]) -> Iterator[Diagnostic]:
     """Warn about the project's manifests whose paths are not in `used`, except in chart and Kustomize directories."""
-    tree = plan.session.tree
+    tree = selection.session.tree
     if isinstance(tree, RecordingTree):
         # This rendering only computes a fingerprint for the unit's execution key. That is cached until a file that was
         # read changes, so unused files must not be read.
         return
-    for group in plan.groups.values():
+    for group in selection.groups.values():
         if group.source.is_remote:
             continue
         paths = [path for path, entry in tree.under(group.source.path) if entry.is_regular]
@@ -124,13 +122,13 @@ def unused_manifests(plan: TargetPlan, used: Collection[str]) -> Iterator[Diagno
         if not unused:
             continue
         packages = (posixpath.dirname(path) for path in paths if posixpath.basename(path) in _PACKAGE_FILES)
-        skipped = tuple(f"{directory}/" for directory in (*packages, *excluded_source_directories(plan.session)))
+        skipped = tuple(f"{directory}/" for directory in (*packages, *excluded_source_directories(selection.session)))
         candidates = [path for path in unused if not path.startswith(skipped)]
         for path, content in sorted(tree.read_many(candidates).items()):
             if has_objects(content):
                 yield Diagnostic(
                     Code.MANIFEST_UNUSED,
-                    f"{path} belongs to no Release and is not deployed to DeploymentTarget {plan.target.name}.",
+                    f"{path} belongs to no Release and is not deployed to DeploymentTarget {selection.target.name}.",
                     f"add it to a Release's `spec.include`, or to `spec.source.exclude` of group {group.name}",
                     Severity.WARNING,
                     location=Location(path),

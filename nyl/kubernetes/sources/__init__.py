@@ -1,1 +1,1 @@
-"""Read included files, locked commits, remote artifacts and the vendor snapshot."""
+"""Read included files, locked commits, downloads and the vendor snapshot."""

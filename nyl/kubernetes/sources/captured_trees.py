@@ -24,7 +24,7 @@ from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.git.trees import TreeEntry
-from nyl.kubernetes.sources.downloads import FILE, LINK, TREE, Artifacts, title_of
+from nyl.kubernetes.sources.downloads import FILE, LINK, TREE, DownloadReader, title_of
 from nyl.project.files.trees import WholeTree
 
 # Git's file modes.
@@ -48,7 +48,7 @@ class CapturedTrees(Struct, frozen=True):
     """A `GitTrees` that reads captured archives from `artifacts`, and uses `git` to create missing ones."""
 
     git: GitTrees
-    artifacts: Artifacts
+    artifacts: DownloadReader
 
     def tree(self, url: str, commit: str, lock: str) -> WholeTree:
         """Return a lazy tree, which raises NylError on access if it is unavailable."""
@@ -62,7 +62,7 @@ class CapturedTree:
     """Paths are relative to the repository's root."""
 
     def __init__(
-        self, url_and_commit: str, commit: str, downloads: Artifacts, load_tree: Callable[[], WholeTree]
+        self, url_and_commit: str, commit: str, downloads: DownloadReader, load_tree: Callable[[], WholeTree]
     ) -> None:
         """`load_tree` reads the commit from Git. It is called only if `downloads` lacks an archive."""
         self.name = f"commit {commit[:12]}"

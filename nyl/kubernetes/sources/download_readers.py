@@ -20,7 +20,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.kubernetes.sources.downloads import Artifacts, title_of
+from nyl.kubernetes.sources.downloads import DownloadReader, title_of
 from nyl.kubernetes.sources.vendor import Snapshot
 
 
@@ -28,7 +28,7 @@ class Vendored(Struct, frozen=True):
     """Reads downloads from the snapshot, or else from the download cache."""
 
     snapshot: Snapshot
-    elsewhere: Artifacts | None
+    elsewhere: DownloadReader | None
     """The download cache. None if `vendor.mode` is `required`, which forbids downloads."""
 
     def digest(self, key: str) -> str | None:
@@ -58,7 +58,7 @@ class Recorder:
 
     known: Snapshot
     """The previous snapshot, which is reused unless `is_refreshing` is set."""
-    elsewhere: Artifacts
+    elsewhere: DownloadReader
     """The download cache, for downloads that the previous snapshot does not provide."""
     is_refreshing: bool = False
     found: dict[str, bytes] = field(default_factory=dict)
@@ -103,7 +103,7 @@ class Inspection:
     """Records which downloads a snapshot provides and lacks, without fetching. Thread-safe."""
 
     snapshot: Snapshot
-    elsewhere: Artifacts
+    elsewhere: DownloadReader
     """The download cache, used offline. With it, rendering can continue past a missing download."""
     used: set[str] = field(default_factory=set)
     missing: set[str] = field(default_factory=set)

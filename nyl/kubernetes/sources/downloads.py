@@ -1,8 +1,7 @@
 """Read the remote content that rendering needs: downloads, and the files of other Git repositories.
 
-Here, an artifact is such content, and not a unit's result. A *key* identifies it, as in
-`@chart/https://charts.example.com#web@1.2.3`. `CachedArtifacts` stores downloads on disk by key. `vendor.py` uses the
-same keys for the copies that `nyl vendor` commits to the project.
+A *key* identifies each download, as in `@chart/https://charts.example.com#web@1.2.3`. `DownloadCache` stores them on
+disk by key. `vendor.py` uses the same keys for the copies that `nyl vendor` commits to the project.
 
 `GitFiles` reads other repositories. A *lock* is the commit ID that a resource, such as an ApplicationGroup, records for
 a branch or tag. Rendering reads that commit, and never looks up the branch or tag again.
@@ -52,21 +51,21 @@ _TITLES = {
 _DIGEST_LENGTH = 64
 
 
-class Artifacts(Protocol):
-    """A thread-safe source of remote artifacts."""
+class DownloadReader(Protocol):
+    """A thread-safe source of downloads."""
 
     def digest(self, key: str) -> str | None:
-        """Return the artifact's hex SHA-256, or None if it is unknown without calling `read`."""
+        """Return the download's hex SHA-256, or None if it is unknown without calling `read`."""
 
     def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
-        """Return the stored artifact, or call `fetch`. Raises NylError if it is unavailable."""
+        """Return the stored download, or call `fetch`. Raises NylError if it is unavailable."""
 
 
-class CachedArtifacts:
+class DownloadCache:
     """Caches charts, manifests and kustomizations. Git content is cached by the mirrors of `GitFiles` instead.
 
     An entry is a file with the content's hex SHA-256, a newline and the content. A corrupt entry is a miss. `refresh`
-    downloads the artifacts again, unless `offline` is set.
+    fetches them again, unless `offline` is set.
     """
 
     def __init__(self, folder: Path, *, offline: bool = False, refresh: bool = False) -> None:
@@ -75,7 +74,7 @@ class CachedArtifacts:
         self._ignores_cached = refresh and not offline
 
     def digest(self, key: str) -> str | None:
-        """Return the cached digest, unless the artifact is to be refreshed."""
+        """Return the cached digest, unless the download is to be refreshed."""
         if not self._is_cacheable(key) or self._ignores_cached:
             return None
         try:
@@ -85,7 +84,7 @@ class CachedArtifacts:
             return None
 
     def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
-        """Return the cached artifact, or fetch and cache it. Raises NYL-DOWNLOAD-FAILED for a miss when offline."""
+        """Return the cached download, or fetch and cache it. Raises NYL-DOWNLOAD-FAILED for a miss when offline."""
         if not self._is_cacheable(key):
             return fetch()
         path = self._path(key)
@@ -114,7 +113,7 @@ def manifest_key(url: str, sha256: str) -> str:
 
 
 def title_of(key: str) -> str:
-    """Describe an artifact for messages, such as `the chart https://charts.example.com#web@1.2.3`."""
+    """Describe a download for messages, such as `the chart https://charts.example.com#web@1.2.3`."""
     for prefix, title in _TITLES.items():
         if key.startswith(prefix):
             return f"{title} {key.removeprefix(prefix)}"

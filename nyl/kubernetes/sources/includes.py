@@ -10,7 +10,6 @@ from nyl.project.files.paths import output_folders
 from nyl.project.files.trees import WholeTree
 
 SUFFIXES = (".yaml", ".yml", ".json")
-"""File extensions allowed in a bundle."""
 _WILD = frozenset("*?[")
 
 

@@ -152,7 +152,6 @@ def _corrupt(path: str, reason: str) -> NylError:
 
 
 def _is_digest(value: object) -> bool:
-    """Check whether a value is a lowercase hex SHA-256."""
     return isinstance(value, str) and len(value) == 64 and all(char in "0123456789abcdef" for char in value)
 
 

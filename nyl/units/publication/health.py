@@ -89,7 +89,6 @@ class ClusterSnapshot(Struct, frozen=True):
     revisions: Mapping[str, Collection[str]]
     """The commits that count as the published tree for an Application, because its directory is identical in them."""
     stale: Collection[str] = ()
-    """The Applications whose status is too old."""
 
 
 def judge_rollout(published: Sequence[TreeApplication], seen: ClusterSnapshot) -> Rollout:

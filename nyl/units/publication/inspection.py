@@ -25,7 +25,7 @@ from nyl.units.publication.pods import (
     PodProblem,
     WarningEvent,
     Workload,
-    is_service,
+    is_long_running,
     may_be_crash_looping,
     pod_problem,
     runs_pods,
@@ -155,8 +155,7 @@ class PodInspector:
         earlier = {each: self._failed_hooks[each] for each in finding.suspects if each in self._failed_hooks}
         if finding.is_retrying:
             for resource, problem in problems.items():
-                is_long_running = is_service(resource)  # a Deployment, StatefulSet or DaemonSet
-                if not is_long_running:
+                if not is_long_running(resource):
                     self._failed_hooks[resource] = PodProblem(f"{problem.text}; Argo CD has deleted that Job")
         return {**earlier, **problems}
 
@@ -210,7 +209,7 @@ class PodInspector:
 
 def _long_running_workloads(application: LiveApplication) -> list[Resource]:
     """Return the Deployments, StatefulSets and DaemonSets that are still among the Application's manifests."""
-    return [each for each in application.status.resources if is_service(each) and not each.requires_pruning]
+    return [each for each in application.status.resources if is_long_running(each) and not each.requires_pruning]
 
 
 def _advice_to_grant_access(namespace: str) -> str:

@@ -55,8 +55,6 @@ class QueryTooWide(QueryFailed):
 
 
 class _Scope(IntEnum):
-    """The Applications that one request reads."""
-
     CLUSTER = 0
     NAMESPACE = 1
     APPLICATION = 2

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from nyl.core.text import abridged, enumerated
 from nyl.kubernetes.publication.applications import (
@@ -99,13 +99,13 @@ class _Task(Fields, frozen=True):
     namespace: str = ""
     name: str = ""
     status: str = ""
-    hook_phase: str = ""
-    """`Running`, `Succeeded`, `Failed` and so on. Despite its name, Argo CD also sets it for ordinary objects."""
+    phase: str = field(default="", name="hookPhase")
+    """`Running`, `Succeeded`, `Failed` and so on, for hooks and ordinary objects."""
     message: str = ""
 
     @property
     def was_rejected(self) -> bool:
-        """Whether the object could not be applied. Its `hook_phase` is then `Failed` too, although it never ran."""
+        """Whether the object could not be applied. Its `phase` is then `Failed` too, although it never ran."""
         return self.status == "SyncFailed"
 
 
@@ -145,12 +145,12 @@ class _Operation(Fields, frozen=True):
 
     @property
     def has_failed_hook(self) -> bool:
-        return any(task.hook_phase == "Failed" and not task.was_rejected for task in self.sync_result.resources)
+        return any(task.phase == "Failed" and not task.was_rejected for task in self.sync_result.resources)
 
     @property
     def unfinished(self) -> tuple[Resource, ...]:
         """The objects and hooks that the sync has applied, and that it still waits for or that have failed since."""
-        tasks = (task for task in self.sync_result.resources if task.hook_phase in ("Running", "Failed"))
+        tasks = (task for task in self.sync_result.resources if task.phase in ("Running", "Failed"))
         applied = (task for task in tasks if not task.was_rejected)
         return tuple(Resource(task.group, task.kind, task.namespace, task.name) for task in applied)
 
@@ -159,7 +159,7 @@ class _Operation(Fields, frozen=True):
         """The sync's message, followed by the objects that failed. The message itself does not name a failed hook."""
         failed = []
         for task in self.sync_result.resources:
-            if task.hook_phase in ("Failed", "Error") or task.was_rejected:
+            if task.phase in ("Failed", "Error") or task.was_rejected:
                 reason = "" if task.message in self.message else f" ({one_line(task.message)})"
                 failed.append(f"{task.kind} {task.name}{reason}")
         return one_line(self.message) + (f"; check {enumerated(failed, _MAX_LISTED)}" if failed else "")

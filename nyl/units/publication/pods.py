@@ -3,8 +3,8 @@
 `pod_problem` finds the Pods of one workload and describes a problem, such as "container web exited with code 1;
 4 restarts". `may_be_crash_looping` checks a single Pod, without its owner or events.
 
-A "service" here is a Deployment, StatefulSet or DaemonSet, whose containers should keep running. It is not a Kubernetes
-Service. A "task" is a Job or a standalone Pod, whose containers are expected to exit.
+The containers of a Deployment, StatefulSet or DaemonSet should keep running. Those of a Job or a standalone Pod, a
+"task", are expected to exit.
 
 A container's output can contain secrets. That output also appears in termination messages, in the events of probes and
 lifecycle hooks, and in the runtime's errors. From those texts, only the phrases in `_SAFE_TO_QUOTE` are reported.
@@ -29,8 +29,8 @@ _RESTARTS_OF_A_LOOP = 3
 _EXIT_CODES_OF_A_STOP = (0, 137, 143)
 """The exit codes after a graceful shutdown, SIGKILL and SIGTERM."""
 _NEVER = datetime.fromtimestamp(0, UTC)
-_SERVICES = (("apps", "Deployment"), ("apps", "StatefulSet"), ("apps", "DaemonSet"))
-_TASKS = (("batch", "Job"), ("", "Pod"))
+_LONG_RUNNING_KINDS = (("apps", "Deployment"), ("apps", "StatefulSet"), ("apps", "DaemonSet"))
+_TASK_KINDS = (("batch", "Job"), ("", "Pod"))
 _IGNORE_HEALTH = "argocd.argoproj.io/ignore-healthcheck"
 _REVISION = "deployment.kubernetes.io/revision"
 _TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
@@ -186,12 +186,12 @@ class PodProblem(Struct, frozen=True):
 
 def runs_pods(resource: Resource) -> bool:
     """Return whether an object is of a kind whose Pods nyl can find."""
-    return is_service(resource) or (resource.group, resource.kind) in _TASKS
+    return is_long_running(resource) or (resource.group, resource.kind) in _TASK_KINDS
 
 
-def is_service(resource: Resource) -> bool:
+def is_long_running(resource: Resource) -> bool:
     """Return whether an object's containers are meant to run permanently."""
-    return (resource.group, resource.kind) in _SERVICES
+    return (resource.group, resource.kind) in _LONG_RUNNING_KINDS
 
 
 def may_be_crash_looping(pod: Workload, now: datetime) -> bool:
@@ -208,10 +208,10 @@ def pod_problem(resource: Resource, workload: Workload, listing: NamespaceListin
     if not problems:
         blocker = _blocking_pod(resource, workload, listing, now)
         return blocker or _creation_problem(resource, workload, pods, listing.events)
-    if is_service(resource) and not resource.requires_pruning:
+    if is_long_running(resource) and not resource.requires_pruning:
         return max(problems, key=lambda problem: problem.state)
     # Report the newest Pod's problem as HEALTHY. A task has its own limit for failures, such as `backoffLimit`,
-    # and a service that was removed from Git and is kept on purpose must not fail the rollout.
+    # and a workload that was removed from Git and is kept on purpose must not fail the rollout.
     return PodProblem(problems[0].text, problems[0].arguments)
 
 
@@ -230,25 +230,25 @@ def _is_active(pod: Workload) -> bool:
     return pod.metadata.deletion_timestamp is None and pod.status.phase not in ("Failed", "Succeeded")
 
 
-def _has_current_revision(pod: Workload, service: Workload, listing: NamespaceListing) -> bool:
-    annotations = service.metadata.annotations
-    if service.kind == "Deployment":
+def _has_current_revision(pod: Workload, owner: Workload, listing: NamespaceListing) -> bool:
+    annotations = owner.metadata.annotations
+    if owner.kind == "Deployment":
         # The newest Pod is not always the current one, because a rollback reuses an older ReplicaSet.
-        owners = (each for each in listing.replica_sets if each.is_owned_by(service) and pod.is_owned_by(each))
-        return any(each.metadata.annotations.get(_REVISION) == annotations.get(_REVISION) for each in owners)
-    if not pod.is_owned_by(service):
+        replica_sets = (each for each in listing.replica_sets if each.is_owned_by(owner) and pod.is_owned_by(each))
+        return any(each.metadata.annotations.get(_REVISION) == annotations.get(_REVISION) for each in replica_sets)
+    if not pod.is_owned_by(owner):
         return False
-    if service.kind == "StatefulSet":
-        return pod.metadata.labels.get("controller-revision-hash") == service.status.update_revision
+    if owner.kind == "StatefulSet":
+        return pod.metadata.labels.get("controller-revision-hash") == owner.status.update_revision
     return pod.metadata.labels.get("pod-template-generation") == annotations.get(_TEMPLATE_GENERATION)
 
 
-def _blocking_pod(resource: Resource, service: Workload, listing: NamespaceListing, now: datetime) -> PodProblem | None:
+def _blocking_pod(resource: Resource, owner: Workload, listing: NamespaceListing, now: datetime) -> PodProblem | None:
     """Find a broken Pod of an earlier revision. By default, a StatefulSet waits for it instead of replacing it."""
-    if service.kind != "StatefulSet":
+    if owner.kind != "StatefulSet":
         return None
     for pod in filter(_is_active, listing.pods):
-        is_outdated = pod.is_owned_by(service) and not _has_current_revision(pod, service, listing)
+        is_outdated = pod.is_owned_by(owner) and not _has_current_revision(pod, owner, listing)
         if is_outdated and not pod.condition("Ready") and any(_problems(pod, listing.events, now)):
             delete = f"kubectl -n {resource.namespace} delete pod {pod.metadata.name}"
             # The advice is conditional, because the Pod may only be slow to start, as during a database's recovery.
@@ -341,7 +341,6 @@ def _crash(pod: Workload, container: _Container, events: Sequence[WarningEvent],
 def _exit_problem(
     pod: Workload, container: _Container, last: _StateDetails, events: Sequence[WarningEvent], state: State
 ) -> PodProblem:
-    """Describe why the container's `last` run ended."""
     restarts = f"; {counted(container.restart_count, 'restart')}" if container.restart_count else ""
     if last.reason == "OOMKilled":
         return PodProblem(f"ran out of memory and was OOMKilled{restarts}", _describe_command(pod), state)

@@ -29,8 +29,6 @@ _KUBECTL_NAMES = {
 
 
 class _Removal(Struct, frozen=True):
-    """An object whose manifest is removed."""
-
     path: str
     manifest: Manifest
     application: TreeApplication | None

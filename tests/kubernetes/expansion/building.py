@@ -15,7 +15,7 @@ from nyl.git.repository import Repository
 from nyl.kubernetes.expansion.expander import Expander
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, ExpansionProject
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.sources.downloads import CachedArtifacts, GitFiles
+from nyl.kubernetes.sources.downloads import DownloadCache, GitFiles
 from tests.project.repositories import commit_all, new_repository
 from tests.support.environment import clean_environment
 from tests.support.kubernetes.charts import MemoryTree
@@ -48,7 +48,7 @@ def expander(folder: Path, helm_version: str = "helm3", **options: Any) -> Itera
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("HELM_", "XDG_"))}
     environ = {**inherited, **clean_environment(folder / "home"), "PATH": tool_path(helm(helm_version))}
     cache = Cache(folder / "cache.sqlite")
-    artifacts = options.pop("artifacts", CachedArtifacts(folder / "artifacts"))
+    artifacts = options.pop("artifacts", DownloadCache(folder / "artifacts"))
     git = options.pop("git", None) or git_files(folder)
     cancellation = options.pop("cancellation", None) or CancellationToken()
     with Expander(artifacts, git, environ, cache, cancellation, **options) as made:

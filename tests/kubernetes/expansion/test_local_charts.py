@@ -15,7 +15,7 @@ from nyl.kubernetes.expansion import local_charts
 from nyl.kubernetes.expansion.local_charts import ChartContent, packed, unpacked
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, ExpansionProject
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.sources.downloads import CachedArtifacts
+from nyl.kubernetes.sources.downloads import DownloadCache
 from tests.kubernetes.expansion.building import component, expander, helm_chart
 from tests.support.environment import clean_environment
 from tests.support.kubernetes import charts as kubernetes_charts
@@ -58,7 +58,7 @@ def origin(tmp_path: Path) -> Origin:
 
 
 def expand(folder: Path, *manifests: Manifest, offline: bool = False, refresh: bool = False) -> ExpandedRelease:
-    artifacts = CachedArtifacts(folder / "artifacts", offline=offline, refresh=refresh)
+    artifacts = DownloadCache(folder / "artifacts", offline=offline, refresh=refresh)
     with expander(folder, artifacts=artifacts) as made:
         return made.expand(manifests, ExpansionContext(ExpansionProject(MemoryTree({}), ""), "web"))
 

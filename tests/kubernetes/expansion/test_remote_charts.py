@@ -12,7 +12,7 @@ from nyl.kubernetes.expansion import charts as downloads
 from nyl.kubernetes.expansion import local_charts
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, ExpansionProject
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.sources.downloads import CachedArtifacts
+from nyl.kubernetes.sources.downloads import DownloadCache
 from tests.kubernetes.expansion.building import component, expander, helm_chart, manifest
 from tests.support.kubernetes.charts import MemoryTree, chart_files, packed
 from tests.support.kubernetes.tools import HELM_VERSIONS
@@ -34,7 +34,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ChartSer
 
 
 def expand(folder: Path, *manifests: Manifest, version: str = "helm3", **options: Any) -> ExpandedRelease:
-    artifacts = CachedArtifacts(folder / "artifacts", **options)
+    artifacts = DownloadCache(folder / "artifacts", **options)
     project = ExpansionProject(MemoryTree({}), "")
     with expander(folder, version, artifacts=artifacts) as made:
         return made.expand(manifests, ExpansionContext(project, "web"))

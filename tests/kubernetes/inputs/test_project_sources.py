@@ -14,7 +14,7 @@ from nyl.git.worktree.status import worktree_changes
 from nyl.kubernetes.inputs.resolution import ProjectSources
 from nyl.kubernetes.inputs.sources import CarryFiles, GitLock, SourceFile
 from nyl.kubernetes.sources.download_readers import Direct, Vendored
-from nyl.kubernetes.sources.downloads import Artifacts, GitFiles
+from nyl.kubernetes.sources.downloads import DownloadReader, GitFiles
 from nyl.kubernetes.sources.vendor import Snapshot
 from nyl.project.files.trees import CommitTree, WorktreeTree
 from nyl.project.resources import RepositoryLocation
@@ -34,7 +34,7 @@ def scene(tmp_path: Path) -> Scene:
     return found
 
 
-def sources(scene: Scene, *, committed: bool = False, artifacts: Artifacts = DIRECT) -> ProjectSources:
+def sources(scene: Scene, *, committed: bool = False, artifacts: DownloadReader = DIRECT) -> ProjectSources:
     repository = scene.open()
     head = CommitTree(ObjectReader(repository), scene.git("rev-parse", "HEAD").strip(), "app")
     tree = head if committed else WorktreeTree(scene.work, head, worktree_changes(repository), "app")

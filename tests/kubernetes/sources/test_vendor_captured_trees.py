@@ -7,7 +7,7 @@ import pytest
 from nyl.core.diagnostics import NylError
 from nyl.kubernetes.sources.captured_trees import CapturedTree, CapturedTrees, packed_entries, unpacked_entries
 from nyl.kubernetes.sources.download_readers import Direct, Recorder, Vendored
-from nyl.kubernetes.sources.downloads import CachedArtifacts
+from nyl.kubernetes.sources.downloads import DownloadCache
 from nyl.kubernetes.sources.vendor import Snapshot, encode_index
 from tests.support.kubernetes.charts import MemoryTree
 
@@ -60,7 +60,7 @@ def test_captured_files_are_rendered_again_without_the_repository() -> None:
 
 def test_a_captured_tree_shows_what_the_commit_shows(tmp_path: Path) -> None:
     tree = MemoryTree(FILES, links={"apps/link": "web"})
-    shown = CapturedTree("r@c", COMMIT, CachedArtifacts(tmp_path), lambda: tree)
+    shown = CapturedTree("r@c", COMMIT, DownloadCache(tmp_path), lambda: tree)
     assert [(path, entry.mode) for path, entry in shown.under("")] == [(p, e.mode) for p, e in tree.under("")]
     assert shown.read_many(FILES) == tree.read_many(FILES)
     assert set(shown.files((".yaml",))) == {path for path in FILES if path.endswith(".yaml")}

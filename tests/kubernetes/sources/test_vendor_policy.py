@@ -8,7 +8,7 @@ import pytest
 
 from nyl.core.diagnostics import NylError
 from nyl.kubernetes.sources.download_readers import Direct, Inspection, Recorder, Vendored
-from nyl.kubernetes.sources.downloads import CachedArtifacts
+from nyl.kubernetes.sources.downloads import DownloadCache
 from nyl.kubernetes.sources.vendor import Snapshot
 from tests.support.kubernetes.charts import MemoryTree
 
@@ -73,13 +73,13 @@ def test_refresh_or_corruption_fetches_everything_again() -> None:
 
 
 def test_digests_report_what_reading_would_give(tmp_path: Path) -> None:
-    cached, digest = CachedArtifacts(tmp_path), hashlib.sha256(b"captured").hexdigest()
+    cached, digest = DownloadCache(tmp_path), hashlib.sha256(b"captured").hexdigest()
     assert cached.digest(KEY) is None
     cached.read(KEY, gives(b"cached"))
     known = hashlib.sha256(b"cached").hexdigest()
     assert cached.digest(KEY) == known
-    assert CachedArtifacts(tmp_path, refresh=True).digest(KEY) is None
-    assert CachedArtifacts(tmp_path, refresh=True, offline=True).digest(KEY) == known
+    assert DownloadCache(tmp_path, refresh=True).digest(KEY) is None
+    assert DownloadCache(tmp_path, refresh=True, offline=True).digest(KEY) == known
     assert Vendored(snapshot(), cached).digest(KEY) == digest
     empty = Snapshot(MemoryTree({}), "vendor")
     assert Vendored(empty, cached).digest(KEY) == known
@@ -88,14 +88,14 @@ def test_digests_report_what_reading_would_give(tmp_path: Path) -> None:
 
 
 def test_git_sources_are_left_to_their_mirror(tmp_path: Path) -> None:
-    cached = CachedArtifacts(tmp_path / "folder", offline=True)
+    cached = DownloadCache(tmp_path / "folder", offline=True)
     assert cached.read("@git/x@c/file", gives(b"here")) == b"here"
     assert not (tmp_path / "folder").exists()
 
 
 def test_an_inspection_fetches_nothing_and_notes_what_is_missing(tmp_path: Path) -> None:
-    CachedArtifacts(tmp_path).read("@chart/cached", gives(b"cached"))
-    inspection = Inspection(snapshot(), CachedArtifacts(tmp_path, offline=True))
+    DownloadCache(tmp_path).read("@chart/cached", gives(b"cached"))
+    inspection = Inspection(snapshot(), DownloadCache(tmp_path, offline=True))
     assert inspection.read(KEY, never) == b"captured"
     assert inspection.read("@chart/cached", never) == b"cached"
     with pytest.raises(NylError, match="NYL-VENDOR-MISSING"):
