@@ -10,7 +10,7 @@ import pytest
 
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
-from nyl.units.publication import rollout
+from nyl.units.publication import rollout, rollout_watch
 from nyl.units.publication.health import ClusterSnapshot, Rollout, State, UnhealthyApplication
 from nyl.units.publication.inspection import PodInspector
 from nyl.units.publication.kubectl import QueryFailed, QueryTooWide
@@ -81,7 +81,7 @@ class Cluster:
 @pytest.fixture
 def log(monkeypatch):
     lines = []
-    monkeypatch.setattr(rollout, "show_progress", lambda _, line: lines.append(line))
+    monkeypatch.setattr(rollout_watch, "show_progress", lambda _, line: lines.append(line))
     return lines
 
 
@@ -97,11 +97,11 @@ def watch(monkeypatch, log):
                 yield
 
         seen = ClusterSnapshot({"argocd/web": cluster.application()}, {})
-        monkeypatch.setattr(rollout, "polls", polls)
+        monkeypatch.setattr(rollout_watch, "polls", polls)
         monkeypatch.setattr(rollout, "published_applications", lambda _: ())
-        monkeypatch.setattr(rollout, "_EXPLAIN_SECONDS", 0)
-        monkeypatch.setattr(rollout._Watch, "_look", lambda _: (verdict, seen))
-        return rollout._Watch(cluster, cluster.inspector, None, None, None, None)
+        monkeypatch.setattr(rollout_watch, "_EXPLAIN_SECONDS", 0)
+        monkeypatch.setattr(rollout_watch._Watch, "_look", lambda _: (verdict, seen))
+        return rollout_watch._Watch(cluster, cluster.inspector, None, None, None, None)
 
     return watch
 
@@ -404,6 +404,6 @@ def test_a_wait_looks_at_a_failed_hook_before_its_retry(watch, log, monkeypatch)
     cluster = Cluster("failed-hook")
     (syncing,) = cluster.unfinished().findings
     retrying = watch(cluster, Rollout((replace(syncing, is_retrying=True),)))
-    monkeypatch.setattr(rollout, "_EXPLAIN_SECONDS", math.inf)
+    monkeypatch.setattr(rollout_watch, "_EXPLAIN_SECONDS", math.inf)
     retrying.wait(0)
     assert "exited with code 7" in log[-1]

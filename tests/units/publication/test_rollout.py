@@ -10,7 +10,7 @@ import pytest
 from nyl.core.structs import replace
 from nyl.units.execution import execute
 from nyl.units.outcomes import Succeeded
-from nyl.units.publication import rollout
+from nyl.units.publication import rollout, rollout_watch
 from nyl.units.publication.health import ClusterSnapshot, Rollout, State, UnhealthyApplication
 from nyl.units.publication.live import REFRESH, Obstacle
 from tests.support.kubernetes.argocd import Applications
@@ -67,14 +67,14 @@ class ArgoCD:
         self.is_refreshing = False
         application = MagicMock(is_catalog=False, source="web", __str__=lambda _: "argocd/web")
         monkeypatch.setattr(rollout, "published_applications", lambda _: [application])
-        monkeypatch.setattr(rollout, "time", SimpleNamespace(monotonic=lambda: self.now))
-        monkeypatch.setattr(rollout, "polls", self.polls)
-        monkeypatch.setattr(rollout._Watch, "_look", self.look)
+        monkeypatch.setattr(rollout_watch, "time", SimpleNamespace(monotonic=lambda: self.now))
+        monkeypatch.setattr(rollout_watch, "polls", self.polls)
+        monkeypatch.setattr(rollout_watch._Watch, "_look", self.look)
         inspector = Mock(explain=lambda found, *_: found, explain_early=lambda found: found, failed_query=lambda: None)
-        watch = rollout._Watch(self, inspector, None, None, None, None)
+        watch = rollout_watch._Watch(self, inspector, None, None, None, None)
         monkeypatch.setattr(rollout, "_watch", lambda *_: nullcontext(watch))
         monkeypatch.setattr(rollout, "read_tree", lambda *_: (None, None))
-        monkeypatch.setattr(rollout, "show_progress", lambda *_: None)
+        monkeypatch.setattr(rollout_watch, "show_progress", lambda *_: None)
         monkeypatch.setattr(rollout, "_warn", lambda *_, **__: None)
 
     def polls(self, _context, _until):

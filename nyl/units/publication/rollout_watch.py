@@ -1,0 +1,288 @@
+"""Poll Argo CD for the state of a rollout."""
+
+import time
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+
+from nyl.core.diagnostics import NylError
+from nyl.core.text import counted
+from nyl.git.deepening import fetch_commit
+from nyl.git.objects import ObjectReader
+from nyl.kubernetes.declared.declarations import declared_target
+from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target
+from nyl.kubernetes.publication.applications import published_applications
+from nyl.kubernetes.publication.branch import PublishedFolder
+from nyl.units.context import show_progress
+from nyl.units.driver import ExecutionContext, ResolvedUnit
+from nyl.units.publication.application_set import ApplicationSet
+from nyl.units.publication.health import (
+    ClusterSnapshot,
+    Rollout,
+    State,
+    judge_preview,
+    judge_rollout,
+)
+from nyl.units.publication.inspection import PodInspector
+from nyl.units.publication.kubectl import ClusterClient, QueryFailed, argocd_context, polls
+from nyl.units.publication.live import REFRESH, LiveApplication
+from nyl.units.publication.pods import STABLE_AFTER
+from nyl.units.source_project import SourceProject
+
+_MAX_FAILED_QUERIES = 5
+_MAX_STATUS_AGE = timedelta(minutes=10)
+"""The age up to which a status is recent. It covers two of Argo CD's default refresh intervals, and clock skew."""
+_MAX_STATUS_AGE_IN_INTERVALS = 3
+"""If Argo CD is configured with a long refresh interval, a status is recent for this many intervals."""
+_REFRESH_SECONDS = 30
+"""The time that a verification waits for Argo CD to refresh an old status."""
+_REPEAT_REFRESH_SECONDS = 30
+"""The time between two refreshes of an Application that is not healthy yet."""
+_EXPLAIN_SECONDS = 15
+"""The time between two looks at the Pods of a rollout that is not healthy yet."""
+
+
+class _Watch:
+    """Compares a published tree with the cluster. Applications are named `<namespace>/<name>`.
+
+    Argo CD *refreshes* an Application by comparing it with the branch again. To avoid waiting for Argo CD's own
+    interval, nyl requests refreshes, if kubectl's role has the permission to annotate Applications.
+    """
+
+    def __init__(
+        self,
+        kubectl: ClusterClient,
+        inspector: PodInspector,
+        target: EffectiveTarget,
+        published: PublishedFolder,
+        reader: ObjectReader,
+        start: datetime,
+        application_set: ApplicationSet | None = None,
+    ) -> None:
+        self._application_set = application_set
+        self._kubectl = kubectl
+        self.inspector = inspector
+        self._target = target
+        self._published = published
+        self._reader = reader
+        self._start = start
+        self._applications = published_applications(published)
+        self._catalog = next((str(each) for each in self._applications if each.is_catalog), "")
+
+        # For comparing the commits that Argo CD reports with the published one:
+        self._is_fetched: dict[str, bool] = {}
+        self._is_same_directory: dict[tuple[str, str], bool] = {}
+        """The results of `_has_published_directory`, by commit and directory."""
+
+        # For detecting a *stale* status, one that Argo CD has not refreshed for too long:
+        self._first_status_time: dict[str, datetime | None] = {}
+        self._refreshed_as_stale: set[str] = set()
+        self._argocd_interval = timedelta()
+        """Argo CD's own refresh interval. It stays zero unless nyl cannot request a refresh."""
+        self.possibly_idle: set[str] = set()
+        """The Applications with an old status, if nyl can neither request a refresh nor read Argo CD's interval."""
+
+        # For `wait`:
+        self._next_refresh: dict[tuple[str, bool], float] = {}
+        """When a refresh is due again, by Application and by whether the catalog had synced at the last request."""
+        self._is_application_set_synced = False
+        """Whether a preview's ApplicationSet has created exactly the published Applications."""
+        self._shown_causes: set[str] = set()
+
+    def wait(self, until: float) -> Rollout:
+        """Poll until the rollout and its Pods are healthy, it is BLOCKED or FAILED, or the time is over.
+
+        Raises QueryFailed or NylError if the cluster cannot be queried.
+        """
+        context = self._kubectl.context
+        application_set = self._application_set
+        rollout = None
+        shown_progress = ""
+        explain_at = time.monotonic() + _EXPLAIN_SECONDS
+        consecutive_errors: list[Exception] = []
+        for _ in polls(context, until):
+            try:
+                rollout, snapshot = (
+                    self._look_at_preview(application_set) if application_set is not None else self._look()
+                )
+            except (QueryFailed, NylError) as error:
+                consecutive_errors.append(error)
+                # If the first query fails, the configuration is usually wrong. Later errors are usually temporary.
+                if rollout is None or len(consecutive_errors) == _MAX_FAILED_QUERIES:
+                    raise
+                continue
+            consecutive_errors.clear()
+
+            # Keep waiting during a refresh, because a reported failure may still belong to an earlier attempt.
+            requested_refresh = self._refresh_unhealthy(rollout, snapshot.live)
+            is_refreshing = requested_refresh or _is_refreshing(rollout, snapshot.live)
+            if rollout.state is State.HEALTHY:
+                # Argo CD has finished, but a container may still be crashing. In that case, poll again.
+                rollout = self._inspect_pods(rollout, snapshot)
+                if rollout.state is State.HEALTHY:
+                    return rollout
+                self._show_causes(rollout)
+                continue
+            may_still_succeed = is_refreshing or rollout.state.is_awaited
+            if not may_still_succeed:  # The state is BLOCKED or FAILED.
+                break
+
+            progress = _progress_line(rollout, len(self._applications))
+            if progress != shown_progress:
+                shown_progress = progress
+                show_progress(context, progress)
+            # Argo CD deletes the Pods of a failed hook when it retries, so those are read immediately.
+            if time.monotonic() >= explain_at or any(each.is_retrying for each in rollout.findings):
+                self._show_causes(self.inspector.explain_early(rollout))
+                explain_at = time.monotonic() + _EXPLAIN_SECONDS
+
+        # The rollout is BLOCKED or FAILED, the time is over, or the run was cancelled.
+        assert rollout is not None
+        # The timeout itself may interrupt one query. After more, the cluster is unreachable and the result unknown.
+        if len(consecutive_errors) > 1:
+            raise consecutive_errors[0]
+        return self.inspector.explain(rollout)
+
+    def check(self, until: float) -> Rollout:
+        """Return the present state, without waiting for the rollout to finish. Raises QueryFailed and NylError."""
+        context = self._kubectl.context
+        # `_look` requests a refresh of each stale status. Poll until Argo CD has renewed those.
+        for _ in polls(context, min(time.monotonic() + _REFRESH_SECONDS, until)):
+            rollout, snapshot = self._look()
+            if not self._refreshed_as_stale.intersection(snapshot.stale):
+                break
+        # A container that has just crashed is *undecided*. Watch for up to a minute whether it recovers or loops.
+        for _ in polls(context, min(time.monotonic() + STABLE_AFTER.total_seconds(), until)):
+            inspected = self._inspect_pods(rollout, snapshot)
+            if inspected.state >= State.DEGRADED or not any(each.is_undecided for each in inspected.findings):
+                break
+            self._show_causes(inspected)
+        return inspected
+
+    def _look_at_preview(self, application_set: ApplicationSet) -> tuple[Rollout, ClusterSnapshot]:
+        """Like `_look`, but also refresh an outdated ApplicationSet, and stop the syncs that block the new tree."""
+        if not self._is_application_set_synced:
+            application_set.refresh()
+        rollout, snapshot = self._look()
+        not_deleted = {name for name, live in snapshot.live.items() if live.metadata.deletion_timestamp is None}
+        with_published_source = snapshot.revisions.keys()
+        published = set(map(str, self._applications))
+        self._is_application_set_synced = not_deleted == published and with_published_source == published
+        application_set.stop_obsolete_syncs(snapshot.live, snapshot.revisions)
+        return rollout, snapshot
+
+    def _look(self) -> tuple[Rollout, ClusterSnapshot]:
+        """Read the Applications from the cluster once, and judge them by Argo CD's status."""
+        sources = {str(application): application.source for application in self._applications}
+        live = self._read_applications(sources)
+        # An Application with the same name may sync another repository, branch or path.
+        matching = {name: live[name] for name in sources if name in live and live[name].source == sources[name]}
+        # Argo CD may report any commit of the branch. It counts if the Application's directory is as published.
+        revisions = {}
+        for name, application in matching.items():
+            directory = sources[name].path
+            revisions[name] = [each for each in application.commits if self._has_published_directory(each, directory)]
+        stale = self._find_and_refresh_stale(matching)
+        snapshot = ClusterSnapshot(live, revisions, stale)
+        judge = judge_rollout if self._application_set is None else judge_preview
+        return judge(self._applications, snapshot), snapshot
+
+    def _read_applications(self, names: Collection[str]) -> Mapping[str, LiveApplication]:
+        if self._application_set is not None:
+            return self._application_set.applications(names)
+        return self._kubectl.read(names, self._catalog)
+
+    def _find_and_refresh_stale(self, live: Mapping[str, LiveApplication]) -> set[str]:
+        """Return the Applications whose status is too old, after requesting one refresh of each."""
+        stale = {name for name, application in live.items() if self._is_stale(name, application)}
+        newly_stale = stale - self._refreshed_as_stale - self.possibly_idle
+        if not newly_stale or self._kubectl.refresh(newly_stale):
+            self._refreshed_as_stale |= newly_stale
+            return stale
+        # The request failed. An old status may still be normal, because Argo CD's interval can be raised or disabled.
+        interval = self._kubectl.refresh_interval(self._target.argocd.namespace)
+        if interval is None:
+            self.possibly_idle |= newly_stale
+            return stale
+        self._argocd_interval = interval
+        return {name for name in stale if self._is_stale(name, live[name])}
+
+    def _is_stale(self, name: str, application: LiveApplication) -> bool:
+        status_time = application.status.reconciled_at
+        first_status_time = self._first_status_time.setdefault(name, status_time)
+        # A status that changed during this check is recent, even if the cluster's clock differs from this machine's.
+        if status_time is None or status_time != first_status_time:
+            return False
+        age = self._start - status_time
+        has_missed_refreshes = age / _MAX_STATUS_AGE_IN_INTERVALS > self._argocd_interval
+        return age > _MAX_STATUS_AGE and has_missed_refreshes
+
+    def _inspect_pods(self, rollout: Rollout, snapshot: ClusterSnapshot) -> Rollout:
+        """Explain the findings, and look for a crash loop in the Applications that Argo CD reports as healthy."""
+        return self.inspector.explain(rollout, [snapshot.live[name] for name in rollout.healthy])
+
+    def _show_causes(self, rollout: Rollout) -> None:
+        for finding in rollout.findings:
+            line = f"{finding.obstacle.problem}. For details, run `{finding.command}`"
+            if finding.command and line not in self._shown_causes:
+                self._shown_causes.add(line)
+                show_progress(self._kubectl.context, line)
+
+    def _refresh_unhealthy(self, rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
+        """Refresh the Applications that are not healthy yet, and return whether any refresh was requested.
+
+        An Application is refreshed before the catalog has synced, and again once the catalog has created its
+        AppProject. The refresh is then repeated, because Argo CD can report an outdated health for minutes, as it
+        does after creating a CRD.
+        """
+        unhealthy = {finding.application for finding in rollout.findings}
+        is_catalog_synced = self._catalog not in unhealthy
+        sources = ((str(application), application.source) for application in self._applications)
+        matching = {name for name, source in sources if name in live and live[name].source == source}
+        now = time.monotonic()
+        names = set()
+        for name in unhealthy & matching:
+            due = self._next_refresh.get((name, is_catalog_synced))
+            # `wait` does not return during a refresh, so repeating one would delay the report of a failed sync.
+            if due is None or (rollout.state.is_awaited and due <= now):
+                names.add(name)
+                self._next_refresh[name, is_catalog_synced] = now + _REPEAT_REFRESH_SECONDS
+        return bool(names) and self._kubectl.refresh(names)
+
+    def _has_published_directory(self, revision: str, directory: str) -> bool:
+        """Return whether a directory is the same at `revision` as in the published commit."""
+        if revision not in self._is_fetched:
+            refs = self._published.place.refs
+            self._is_fetched[revision] = fetch_commit(refs.repository, refs, revision)
+        if self._is_fetched[revision] and (revision, directory) not in self._is_same_directory:
+            at_revision = self._reader.resolve(f"{revision}:{directory}", "")
+            as_published = self._reader.resolve(f"{self._published.commit}:{directory}", "")
+            self._is_same_directory[revision, directory] = at_revision == as_published
+        return self._is_same_directory.get((revision, directory), False)
+
+
+@contextmanager
+def _watch(
+    unit: ResolvedUnit, context: ExecutionContext, source: SourceProject, published: PublishedFolder
+) -> Iterator[_Watch]:
+    kubectl = ClusterClient(context, argocd_context(source, unit.spec["target"]))
+    target = effective_target(source.session.declarations, declared_target(source.project, unit.spec["target"]))
+    start = datetime.fromtimestamp(source.clock.now().epoch_seconds, UTC)
+    inspector = PodInspector(ClusterClient(context, target.cluster.context), source.clock)
+    application_set = ApplicationSet.of(kubectl, source, target.name)
+    with ObjectReader(published.place.refs.repository) as reader:
+        yield _Watch(kubectl, inspector, target, published, reader, start, application_set)
+
+
+def _is_refreshing(rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
+    """Return whether Argo CD has yet to refresh one of the Applications in the worst state."""
+    names = (finding.application for finding in rollout.findings if finding.state is rollout.state)
+    return any(REFRESH in live[name].metadata.annotations for name in names if name in live)
+
+
+def _progress_line(rollout: Rollout, total: int) -> str:
+    worst = rollout.findings[0]
+    # An UNSYNCED rollout rarely recovers without the fix, so show the fix now rather than at the timeout.
+    fix = f"; {worst.obstacle.fix}" if worst.state is State.UNSYNCED else ""
+    healthy = f"{len(rollout.healthy)} of {counted(total, 'Application')} healthy"
+    return f"Waiting for Argo CD ({healthy}): {worst.obstacle.problem}{fix}"
