@@ -1,11 +1,9 @@
-"""Check that Argo CD has rolled out a unit's manifests, and report the result as the attestation `healthy`.
+"""Report whether Argo CD has rolled out a unit's manifests, as the attestation `healthy` and as warnings.
 
-A publication unit pushes a *tree*, a directory of manifests and Argo CD Applications, to a Git branch. One of the
-Applications, the *catalog*, creates the others. In a preview, an ApplicationSet creates them instead.
-
-`nyl reconcile` calls `await_rollout` after the push, and `nyl verify` calls `verify_rollout` later. Both read the
-Applications with kubectl and get a `Rollout`, which has a *finding* for each unhealthy Application, such as
-"Application argocd/web is Degraded". The rollout has the state of its worst finding. From best to worst:
+A publication unit pushes a *tree*, a directory of manifests and Argo CD Applications, to a Git branch. `nyl reconcile`
+calls `await_rollout` after the push, and `nyl verify` calls `verify_rollout` later. Both watch the cluster and get a
+`Rollout`, which has a *finding* for each unhealthy Application, such as "Application argocd/web is Degraded". The
+rollout has the state of its worst finding. From best to worst:
 
     State         Argo CD ...                          In `nyl reconcile`       In `nyl verify`
     HEALTHY       has finished                         pass                     pass
@@ -37,7 +35,7 @@ from nyl.units.publication.health import (
 from nyl.units.publication.kubectl import QueryFailed
 from nyl.units.publication.live import Obstacle
 from nyl.units.publication.published_tree import read_tree
-from nyl.units.publication.rollout_watch import _watch
+from nyl.units.publication.rollout_watch import open_watch
 from nyl.units.source_project import SourceProject
 
 _RESERVED_SECONDS = 5
@@ -58,7 +56,7 @@ def await_rollout(
         published, drift = read_tree(unit, source, receipt)
         if drift is not None:
             raise QueryFailed(f"the tree changed after it was published ({drift})", "revert that change")
-        with _watch(unit, context, source, published) as watch:
+        with open_watch(unit, context, source, published) as watch:
             rollout = watch.wait(_last_query_time(context))
     except Exception as error:
         _warn(unit, context, _obstacle(error))
@@ -89,7 +87,7 @@ def verify_rollout(
 ) -> Verified:
     """Report the present health of a tree. The caller has already checked that the branch has no drift."""
     try:
-        with _watch(unit, context, source, published) as watch:
+        with open_watch(unit, context, source, published) as watch:
             rollout = watch.check(_last_query_time(context))
     except (QueryFailed, NylError) as error:
         _warn(unit, context, _obstacle(error))

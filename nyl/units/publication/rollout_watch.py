@@ -1,4 +1,14 @@
-"""Poll Argo CD for the state of a rollout."""
+"""Poll Argo CD to see whether it has rolled out a *tree*, the manifests that a unit pushed to a Git branch.
+
+The tree has an Application per Release, named like `argocd/web`. One more Application, the *catalog*, creates those.
+In a preview, an ApplicationSet creates them instead.
+
+`open_watch` creates a `RolloutWatch`. Its `wait` follows a new rollout, and its `check` looks at an earlier one. Both
+return a `Rollout`, with a *finding* for each unhealthy Application, and the state of the worst finding.
+
+Argo CD *refreshes* an Application by comparing it with the branch again. To avoid waiting for Argo CD's own interval,
+nyl requests refreshes, if kubectl's role has the permission to annotate Applications.
+"""
 
 import time
 from collections.abc import Collection, Iterator, Mapping
@@ -42,12 +52,22 @@ _EXPLAIN_SECONDS = 15
 """The time between two looks at the Pods of a rollout that is not healthy yet."""
 
 
-class _Watch:
-    """Compares a published tree with the cluster. Applications are named `<namespace>/<name>`.
+@contextmanager
+def open_watch(
+    unit: ResolvedUnit, context: ExecutionContext, source: SourceProject, published: PublishedFolder
+) -> Iterator["RolloutWatch"]:
+    """Connect to the clusters of a unit's DeploymentTarget."""
+    kubectl = ClusterClient(context, argocd_context(source, unit.spec["target"]))
+    target = effective_target(source.session.declarations, declared_target(source.project, unit.spec["target"]))
+    start = datetime.fromtimestamp(source.clock.now().epoch_seconds, UTC)
+    inspector = PodInspector(ClusterClient(context, target.cluster.context), source.clock)
+    application_set = ApplicationSet.of(kubectl, source, target.name)
+    with ObjectReader(published.place.refs.repository) as reader:
+        yield RolloutWatch(kubectl, inspector, target, published, reader, start, application_set)
 
-    Argo CD *refreshes* an Application by comparing it with the branch again. To avoid waiting for Argo CD's own
-    interval, nyl requests refreshes, if kubectl's role has the permission to annotate Applications.
-    """
+
+class RolloutWatch:
+    """Compares a published tree with the cluster."""
 
     def __init__(
         self,
@@ -259,19 +279,6 @@ class _Watch:
             as_published = self._reader.resolve(f"{self._published.commit}:{directory}", "")
             self._is_same_directory[revision, directory] = at_revision == as_published
         return self._is_same_directory.get((revision, directory), False)
-
-
-@contextmanager
-def _watch(
-    unit: ResolvedUnit, context: ExecutionContext, source: SourceProject, published: PublishedFolder
-) -> Iterator[_Watch]:
-    kubectl = ClusterClient(context, argocd_context(source, unit.spec["target"]))
-    target = effective_target(source.session.declarations, declared_target(source.project, unit.spec["target"]))
-    start = datetime.fromtimestamp(source.clock.now().epoch_seconds, UTC)
-    inspector = PodInspector(ClusterClient(context, target.cluster.context), source.clock)
-    application_set = ApplicationSet.of(kubectl, source, target.name)
-    with ObjectReader(published.place.refs.repository) as reader:
-        yield _Watch(kubectl, inspector, target, published, reader, start, application_set)
 
 
 def _is_refreshing(rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:

@@ -98,10 +98,10 @@ def watch(monkeypatch, log):
 
         seen = ClusterSnapshot({"argocd/web": cluster.application()}, {})
         monkeypatch.setattr(rollout_watch, "polls", polls)
-        monkeypatch.setattr(rollout, "published_applications", lambda _: ())
+        monkeypatch.setattr(rollout_watch, "published_applications", lambda _: ())
         monkeypatch.setattr(rollout_watch, "_EXPLAIN_SECONDS", 0)
-        monkeypatch.setattr(rollout_watch._Watch, "_look", lambda _: (verdict, seen))
-        return rollout_watch._Watch(cluster, cluster.inspector, None, None, None, None)
+        monkeypatch.setattr(rollout_watch.RolloutWatch, "_look", lambda _: (verdict, seen))
+        return rollout_watch.RolloutWatch(cluster, cluster.inspector, None, None, None, None)
 
     return watch
 
@@ -316,7 +316,7 @@ def test_a_verification_warns_if_it_cannot_look_for_a_crash_loop(watch, monkeypa
     cluster = Cluster("healthy")
     cluster.errors = errors
     warnings = []
-    monkeypatch.setattr(rollout, "_watch", lambda *_: nullcontext(watch(cluster, HEALTHY)))
+    monkeypatch.setattr(rollout, "open_watch", lambda *_: nullcontext(watch(cluster, HEALTHY)))
     monkeypatch.setattr(rollout, "_warn", lambda _unit, _context, obstacle: warnings.append(obstacle.problem))
     assert rollout.verify_rollout(None, SimpleNamespace(deadline=None), None, None).attestations == {"healthy": "pass"}
     assert ("cannot check for a crash loop" in str(warnings)) == bool(errors)
@@ -329,7 +329,7 @@ def test_a_failed_query_for_pods_is_a_warning_with_kubectls_error(watch, monkeyp
     cluster.errors["pods"] = QueryFailed("i/o timeout")
     warnings = []
     monkeypatch.setattr(rollout, "read_tree", lambda *_: (None, None))
-    monkeypatch.setattr(rollout, "_watch", lambda *_: nullcontext(watch(cluster, HEALTHY)))
+    monkeypatch.setattr(rollout, "open_watch", lambda *_: nullcontext(watch(cluster, HEALTHY)))
     monkeypatch.setattr(rollout, "_warn", lambda _unit, _context, obstacle: warnings.append(obstacle.problem))
     context = SimpleNamespace(deadline=None, cancellation=SimpleNamespace(cancelled=False))
     assert rollout.await_rollout(None, context, None, None) == {"healthy": "pass"}
@@ -341,7 +341,7 @@ def test_a_crashing_pod_whose_workload_cannot_be_read_is_missing_access(watch, m
     cluster = Cluster("crash-loop-stopped")
     cluster.read_resources = lambda _: {}
     fixes = []
-    monkeypatch.setattr(rollout, "_watch", lambda *_: nullcontext(watch(cluster, HEALTHY)))
+    monkeypatch.setattr(rollout, "open_watch", lambda *_: nullcontext(watch(cluster, HEALTHY)))
     monkeypatch.setattr(rollout, "_warn", lambda _unit, _context, obstacle: fixes.append(obstacle.fix))
     context = SimpleNamespace(deadline=None, cancellation=SimpleNamespace(cancelled=False))
     rollout.verify_rollout(None, context, None, None)

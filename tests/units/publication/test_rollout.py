@@ -66,13 +66,13 @@ class ArgoCD:
         self.refreshed_at = []
         self.is_refreshing = False
         application = MagicMock(is_catalog=False, source="web", __str__=lambda _: "argocd/web")
-        monkeypatch.setattr(rollout, "published_applications", lambda _: [application])
+        monkeypatch.setattr(rollout_watch, "published_applications", lambda _: [application])
         monkeypatch.setattr(rollout_watch, "time", SimpleNamespace(monotonic=lambda: self.now))
         monkeypatch.setattr(rollout_watch, "polls", self.polls)
-        monkeypatch.setattr(rollout_watch._Watch, "_look", self.look)
+        monkeypatch.setattr(rollout_watch.RolloutWatch, "_look", self.look)
         inspector = Mock(explain=lambda found, *_: found, explain_early=lambda found: found, failed_query=lambda: None)
-        watch = rollout_watch._Watch(self, inspector, None, None, None, None)
-        monkeypatch.setattr(rollout, "_watch", lambda *_: nullcontext(watch))
+        watch = rollout_watch.RolloutWatch(self, inspector, None, None, None, None)
+        monkeypatch.setattr(rollout, "open_watch", lambda *_: nullcontext(watch))
         monkeypatch.setattr(rollout, "read_tree", lambda *_: (None, None))
         monkeypatch.setattr(rollout_watch, "show_progress", lambda *_: None)
         monkeypatch.setattr(rollout, "_warn", lambda *_, **__: None)
