@@ -1,4 +1,7 @@
-"""Read the details of local commits."""
+"""Read the details of commits that the clone already has: their messages, authors and changed files.
+
+For example, a report calls `summarize_commits` to show each commit's subject and author. The functions are independent.
+"""
 
 import os
 import re
@@ -52,6 +55,31 @@ def authors_by_trailer(repository: Repository, tips: Collection[str], trailer: s
     fields = (f"%(trailers:key={trailer},valueonly,unfold,separator=%x20)", "%an")
     options = ("--first-parent", f"--max-age={max(since, 0)}")
     return {value: author for value, author in _commit_fields(repository, tips, fields, *options) if value}
+
+
+def _commit_fields(
+    repository: Repository, tips: Collection[str], fields: Sequence[str], *options: str
+) -> list[list[str]]:
+    """Return the formatted fields of each listed commit. Tips that are not the ID of a local commit are skipped."""
+    revisions = "".join(f"{tip}\n" for tip in tips if re.fullmatch("[0-9a-f]{40}|[0-9a-f]{64}", tip))
+    if not revisions:
+        return []
+    formatting = ("--encoding=UTF-8", f"--format=%x00{'%x00'.join(fields)}")
+    options = (*options, *formatting, "--ignore-missing", "--missing=allow-any", "--stdin")
+    output = repository.checked("rev-list", *options, stdin=revisions.encode()).decode(errors="replace")
+    return [line.split("\0", len(fields))[1:] for line in output.split("\n") if line.startswith("\0")]
+
+
+def parse_commit(commit: str, content: bytes) -> CommitFacts:
+    """Parse the raw content of a commit object."""
+    header, _, message = content.partition(b"\n\n")
+    fields = [line.split(b" ", 1) for line in header.split(b"\n") if b" " in line]
+    parents = tuple(value.decode() for name, value in fields if name == b"parent")
+    time = re.search(rb"^committer .*> (\d+)", header, re.MULTILINE)
+    return CommitFacts(commit, parents, message.decode(errors="replace"), int(time[1]) if time else 0)
+
+
+# Changed files
 
 
 def commits_before_changes(repository: Repository, tip: str, paths: Sequence[str], count: int) -> list[str]:
@@ -118,25 +146,3 @@ def unpublished_files(
         *parent_oids, oid = parts[parent_count + 1 : -1]
         if path in paths and new_mode.startswith(_REGULAR_MODE_PREFIX) and oid not in parent_oids:
             yield WrittenFile(commit, path, oid.decode())
-
-
-def parse_commit(commit: str, content: bytes) -> CommitFacts:
-    """Parse the raw content of a commit object."""
-    header, _, message = content.partition(b"\n\n")
-    fields = [line.split(b" ", 1) for line in header.split(b"\n") if b" " in line]
-    parents = tuple(value.decode() for name, value in fields if name == b"parent")
-    time = re.search(rb"^committer .*> (\d+)", header, re.MULTILINE)
-    return CommitFacts(commit, parents, message.decode(errors="replace"), int(time[1]) if time else 0)
-
-
-def _commit_fields(
-    repository: Repository, tips: Collection[str], fields: Sequence[str], *options: str
-) -> list[list[str]]:
-    """Return the formatted fields of each listed commit. Tips that are not the ID of a local commit are skipped."""
-    revisions = "".join(f"{tip}\n" for tip in tips if re.fullmatch("[0-9a-f]{40}|[0-9a-f]{64}", tip))
-    if not revisions:
-        return []
-    shape = ("--encoding=UTF-8", f"--format=%x00{'%x00'.join(fields)}")
-    options = (*options, *shape, "--ignore-missing", "--missing=allow-any", "--stdin")
-    output = repository.checked("rev-list", *options, stdin=revisions.encode()).decode(errors="replace")
-    return [line.split("\0", len(fields))[1:] for line in output.split("\n") if line.startswith("\0")]

@@ -1,4 +1,12 @@
-"""Walk a history, and deepen a shallow clone."""
+"""Walk a branch's history, and deepen a shallow clone only as far as the result requires.
+
+Suppose that `last_change` looks for the commit that last changed `app.yaml`, and the clone has only the newest commit.
+That is a *boundary commit*: Git hides its parents. The function runs its query, fetches 32 commits behind the boundary,
+and repeats both with growing depths until the result is certain. `deepening` provides that loop.
+
+Commits are requested by ID, with their files, because `git fetch --deepen` would deepen every ref, including nyl's
+state. If the remote rejects IDs, the whole history of its branches and tags is fetched instead.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import pairwise
@@ -10,16 +18,42 @@ from nyl.git.updates import CommitFetch, RefStore
 MAX_SHALLOW_TIPS = 100
 """A request for more commits than this fetches their whole history, because every boundary commit slows down Git."""
 
-# How many commits each round fetches behind the boundary. Growing depths keep the number of round trips small.
-_DEPTHS = (32, 128, 512, 2048, 8192, 8192, 32768, FULL_DEPTH)
-_BRANCHES_AND_TAGS = ("refs/heads/*", "refs/tags/*")
+ROUND_DEPTHS = (32, 128, 512, 2048, 8192, 8192, 32768, FULL_DEPTH)
+"""How many commits each round fetches behind the boundary. Growing depths keep the number of round trips small."""
+BRANCHES_AND_TAGS = ("refs/heads/*", "refs/tags/*")
 
 
-def commit_graph(repository: Repository, tip: str, *bases: str) -> dict[str, tuple[str, ...]]:
-    """Return the parents of each local commit that is reachable from `tip` but not from `bases`, children first."""
-    revisions = (tip, *(f"^{base}" for base in bases))
-    lines = repository.checked("rev-list", "--topo-order", "--parents", *revisions, "--").decode().splitlines()
-    return {commit: tuple(parents) for commit, *parents in map(str.split, lines)}
+def deepening(remote: RefStore, commit: str) -> Iterator[None]:
+    """Yield immediately, and again after each fetch of more of a commit's history, until it is complete.
+
+    Callers repeat a local query in `for _ in deepening(remote, commit)`, and leave the loop when they have a result.
+    """
+    yield
+    for depth in ROUND_DEPTHS:
+        if not deepen_behind(remote, boundary_behind(remote.repository, [commit]), depth, BRANCHES_AND_TAGS):
+            return
+        yield
+
+
+def last_change(remote: RefStore, tip: str, path: str) -> str | None:
+    """Return the last commit that changed a file, or None if there is none or the history is unavailable."""
+    repository = remote.repository
+    for _ in deepening(remote, tip):
+        commit = repository.checked("rev-list", "-1", tip, "--", f":(top,literal){path}").decode().strip()
+        # At a shallow boundary, every file appears to be new.
+        if commit not in boundary_behind(repository, [tip]):
+            return commit or None
+    return None
+
+
+def first_parents(remote: RefStore, commit: str, count: int) -> list[str]:
+    """Return up to `count` first-parent ancestors of a commit, newest first. A shallow clone is deepened as needed."""
+    repository = remote.repository
+    for _ in deepening(remote, commit):
+        commits = rev_list(repository, [commit], (), "--first-parent", f"--max-count={count + 1}")
+        if len(commits) > count or not lacks_parents(repository, commits[-1:]):
+            break
+    return commits[1:]
 
 
 def recent_commits(remote: RefStore, tip: str, count: int) -> Iterator[str]:
@@ -46,7 +80,7 @@ def commits_since(remote: RefStore, commit: str, tip: str) -> list[str]:
         # A shallow clone may hide that a first parent contains `commit`, so any other path needs the full history.
         if follows_first_parents or not lacks_parents(remote.repository, graph):
             break
-    return path[-2::-1]  # Reversed, and without `commit`.
+    return list(reversed(path[:-1]))
 
 
 def _path_back(graph: dict[str, tuple[str, ...]], tip: str, commit: str) -> list[str]:
@@ -62,21 +96,6 @@ def _path_back(graph: dict[str, tuple[str, ...]], tip: str, commit: str) -> list
     return path
 
 
-def first_parents(remote: RefStore, commit: str, count: int) -> list[str]:
-    """Return up to `count` first-parent ancestors of a commit, newest first. A shallow clone is deepened as needed."""
-    repository = remote.repository
-    for _ in deepening(remote, commit):
-        commits = _rev_list(repository, [commit], (), "--first-parent", f"--max-count={count + 1}")
-        if len(commits) > count or not lacks_parents(repository, commits[-1:]):
-            break
-    return commits[1:]
-
-
-def lacks_parents(repository: Repository, commits: Iterable[str]) -> bool:
-    """Return whether a shallow clone hides the parents of one of these commits."""
-    return any(stored_parents(repository, boundary(repository).intersection(commits)).values())
-
-
 def fetch_commit(repository: Repository, remote: RefStore, commit: str) -> bool:
     """Fetch a missing commit and return whether it exists. Raises NYL-REMOTE-UNAVAILABLE.
 
@@ -87,54 +106,45 @@ def fetch_commit(repository: Repository, remote: RefStore, commit: str) -> bool:
     outcome = remote.request_commits([commit], 1)
     if outcome is not CommitFetch.REJECTED:
         return outcome is CommitFetch.FETCHED
-    remote.fetch_depth(FULL_DEPTH, *_BRANCHES_AND_TAGS)
+    remote.fetch_depth(FULL_DEPTH, *BRANCHES_AND_TAGS)
     return repository.resolve(commit) is not None
 
 
-def last_change(remote: RefStore, tip: str, path: str) -> str | None:
-    """Return the last commit that changed a file, or None if there is none or the history is unavailable."""
-    repository = remote.repository
-    for _ in deepening(remote, tip):
-        commit = repository.checked("rev-list", "-1", tip, "--", f":(top,literal){path}").decode().strip()
-        # At a shallow boundary, every file appears to be new.
-        if commit not in _clone_frontier(repository, [tip]):
-            return commit or None
-    return None
-
-
-def deepening(remote: RefStore, commit: str) -> Iterator[None]:
-    """Yield immediately, and again after each fetch of more of a commit's history, until it is complete.
-
-    Callers repeat a local query in `for _ in deepening(remote, commit)`, and leave the loop when they have a result.
-    """
-    yield
-    for depth in _DEPTHS:
-        if not _deepen(remote, _clone_frontier(remote.repository, [commit]), depth, _BRANCHES_AND_TAGS):
-            return
-        yield
-
-
-def _clone_frontier(repository: Repository, tips: Iterable[str], excluded: Iterable[str] = ()) -> dict[str, int]:
-    """Map the boundary commits in the history of `tips`, but not of `excluded`, to their timestamps. Omit roots."""
-    shallow = boundary(repository)
-    entries = map(str.split, _rev_list(repository, tips, excluded, "--timestamp") if shallow else ())
-    times = {oid: int(time) for time, oid in entries if oid in shallow}
-    return {oid: times[oid] for oid, parents in stored_parents(repository, times).items() if parents}
-
-
-def _rev_list(repository: Repository, tips: Iterable[str], excluded: Iterable[str], *options: str) -> list[str]:
-    """List commits, skipping missing ones. `--missing` disables the lazy fetches of a partial clone."""
-    revisions = "".join(f"{revision}\n" for revision in (*tips, *(f"^{oid}" for oid in excluded)))
-    options = (*options, "--ignore-missing", "--missing=allow-any", "--stdin")
-    return repository.checked("rev-list", *options, stdin=revisions.encode()).decode().splitlines()
-
-
-def _deepen(remote: RefStore, commits: Collection[str], depth: int, fallback: Sequence[str] = ()) -> bool:
+def deepen_behind(remote: RefStore, commits: Collection[str], depth: int, fallback: Sequence[str] = ()) -> bool:
     """Fetch behind boundary commits, or the `fallback` refs if the remote rejects IDs. Return whether any arrived."""
-    if remote.request_commits(commits, _depth_for(commits, depth)) is CommitFetch.REJECTED and fallback:
+    if remote.request_commits(commits, request_depth(commits, depth)) is CommitFetch.REJECTED and fallback:
         remote.fetch_depth(FULL_DEPTH, *fallback)
     return not boundary(remote.repository).issuperset(commits)
 
 
-def _depth_for(commits: Collection[str], depth: int) -> int:
+def request_depth(commits: Collection[str], depth: int) -> int:
+    """Return the depth at which to request these commits."""
     return depth if len(commits) <= MAX_SHALLOW_TIPS else FULL_DEPTH
+
+
+def boundary_behind(repository: Repository, tips: Iterable[str], excluded: Iterable[str] = ()) -> dict[str, int]:
+    """Map the boundary commits in the history of `tips`, but not of `excluded`, to their timestamps. Omit roots."""
+    boundary_commits = boundary(repository)
+    lines = rev_list(repository, tips, excluded, "--timestamp") if boundary_commits else ()
+    times = {oid: int(time) for time, oid in map(str.split, lines) if oid in boundary_commits}
+    return {oid: times[oid] for oid, parents in stored_parents(repository, times).items() if parents}
+
+
+def lacks_parents(repository: Repository, commits: Iterable[str]) -> bool:
+    """Return whether a shallow clone hides the parents of one of these commits."""
+    on_boundary = boundary(repository).intersection(commits)
+    return any(stored_parents(repository, on_boundary).values())
+
+
+def commit_graph(repository: Repository, tip: str, *bases: str) -> dict[str, tuple[str, ...]]:
+    """Return the parents of each local commit that is reachable from `tip` but not from `bases`, children first."""
+    revisions = (tip, *(f"^{base}" for base in bases))
+    lines = repository.checked("rev-list", "--topo-order", "--parents", *revisions, "--").decode().splitlines()
+    return {commit: tuple(parents) for commit, *parents in map(str.split, lines)}
+
+
+def rev_list(repository: Repository, tips: Iterable[str], excluded: Iterable[str], *options: str) -> list[str]:
+    """List commits, skipping missing ones. `--missing` disables the lazy fetches of a partial clone."""
+    revisions = "".join(f"{revision}\n" for revision in (*tips, *(f"^{oid}" for oid in excluded)))
+    options = (*options, "--ignore-missing", "--missing=allow-any", "--stdin")
+    return repository.checked("rev-list", *options, stdin=revisions.encode()).decode().splitlines()

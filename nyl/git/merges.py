@@ -1,4 +1,8 @@
-"""Find merge bases, and merge commits."""
+"""Find merge bases, and merge commits without a working tree, even in a shallow clone.
+
+To see what a branch would look like after a merge, pass the result of `fetch_merge_base` to `merge_commits`. No ref
+points to the commits that these functions write, so Git's garbage collection removes them eventually.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -16,27 +20,6 @@ _AUTHOR = Identity("nyl", "nyl@localhost")
 def fetch_merge_base(remote: RefStore, commit: str, other: str) -> str | None:
     """Return the best common ancestor of two commits, and fetch its files. Raises NYL-REMOTE-UNAVAILABLE."""
     return next(_fetch_merge_bases(remote, commit, other), None)
-
-
-def _fetch_merge_bases(remote: RefStore, commit: str, other: str) -> Iterator[str]:
-    """Yield every best common ancestor. There are several if both sides have merged the same branches."""
-    repository = remote.repository
-    if not repository.is_shallow:
-        yield from repository.git("merge-base", "--all", commit, other).stdout.decode().split()
-        return
-    bases = _search_merge_bases(remote, repository.resolve(commit) or commit, repository.resolve(other) or other)
-    yield from (base for base in bases if fetch_commit(repository, remote, base))
-
-
-def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[str]:
-    if search_history(remote, commit, [other]):
-        return [commit]
-    if search_history(remote, other, [commit]):
-        return [other]
-    graph = CommitGraph(remote.repository)
-    candidates = graph.heads(graph.ancestors([commit]) & graph.ancestors([other]))
-    # A candidate may still be an ancestor of another candidate, through commits that neither search has fetched.
-    return (base for base in candidates if not search_history(remote, base, set(candidates) - {base}))
 
 
 def combined_merge_bases(remote: RefStore, commit: str, other: str) -> tuple[str, ...]:
@@ -64,9 +47,10 @@ def merge_commits(repository: Repository, base: str, ours: str, theirs: str) -> 
     writer = CommitWriter(repository)
     # Git may not find the merge base in a shallow clone. So copy the commits, with `base` as the parent of both sides.
     revisions = (f"{commit}^{{tree}}" for commit in (base, ours, theirs))
-    base_tree, *trees = repository.checked("rev-parse", *revisions).decode().split()
+    base_tree, *side_trees = repository.checked("rev-parse", *revisions).decode().split()
     base_copy = Earlier(0)  # Refers to the first commit of the same `write`.
-    _, *sides = writer.write([_temporary_commit(base_tree), *(_temporary_commit(tree, base_copy) for tree in trees)])
+    side_specs = [_temporary_commit(tree, base_copy) for tree in side_trees]
+    _, *sides = writer.write([_temporary_commit(base_tree), *side_specs])
     merged = repository.git("merge-tree", "--write-tree", *sides)
     if merged.code != 0:
         return None
@@ -77,6 +61,27 @@ def squash_commit(repository: Repository, commit: str, parent: str) -> str:
     """Write an unreferenced commit that has the files of `commit`, and `parent` as its only parent."""
     tree = repository.checked("rev-parse", f"{commit}^{{tree}}").decode().strip()
     return CommitWriter(repository).write([_temporary_commit(tree, parent)])[0]
+
+
+def _fetch_merge_bases(remote: RefStore, commit: str, other: str) -> Iterator[str]:
+    """Yield every best common ancestor. There are several if both sides have merged the same branches."""
+    repository = remote.repository
+    if not repository.is_shallow:
+        yield from repository.git("merge-base", "--all", commit, other).stdout.decode().split()
+        return
+    bases = _search_merge_bases(remote, repository.resolve(commit) or commit, repository.resolve(other) or other)
+    yield from (base for base in bases if fetch_commit(repository, remote, base))
+
+
+def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[str]:
+    if search_history(remote, commit, [other]):
+        return [commit]
+    if search_history(remote, other, [commit]):
+        return [other]
+    graph = CommitGraph(remote.repository)
+    candidates = graph.heads(graph.ancestors([commit]) & graph.ancestors([other]))
+    # A candidate may still be an ancestor of another candidate, through commits that neither search has fetched.
+    return (base for base in candidates if not search_history(remote, base, set(candidates) - {base}))
 
 
 def _temporary_commit(tree: str, *parents: str | Earlier) -> CommitSpec:

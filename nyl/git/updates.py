@@ -65,6 +65,10 @@ class PushResult(Struct, frozen=True):
         """Whether every ref is reported to have its new value."""
         return all(status in (RefStatus.MOVED, RefStatus.UNCHANGED) for status in self.statuses.values())
 
+    def has_moved(self, ref: str) -> bool:
+        """Return whether the push succeeded, and was the one that changed `ref`."""
+        return self.accepted and self.statuses.get(ref) is RefStatus.MOVED
+
 
 class CommitFetch(Enum):
     """The result of a request for commits by ID."""

@@ -7,7 +7,7 @@ import pytest
 from nyl.git.commit_details import commits_before_changes
 from nyl.git.deepening import commits_since, fetch_commit, first_parents, last_change, recent_commits
 from nyl.git.history import (
-    _newest,
+    _commits_to_request,
     fetch_between,
     fetch_nearby,
     is_ancestor,
@@ -101,7 +101,7 @@ def test_questions_about_local_commits_need_no_remote(commits, clone, tmp_path):
     },
 )
 def test_the_older_side_waits_until_the_newer_one_has_caught_up(ours, depth, expected):
-    assert _newest({"theirs": 2}, ours, depth) == expected
+    assert _commits_to_request({"theirs": 2}, ours, depth) == expected
 
 
 def test_the_order_of_two_lost_commits_is_unknown(commits, clone):

@@ -1,4 +1,10 @@
-"""Interpret the output of git push."""
+"""Interpret the output of `git push --porcelain`, which has one line of tab-separated fields for each ref:
+
+    !    <commit>:refs/heads/main    [remote rejected] (hook declined)
+
+If `has_push_status` finds these lines, `parse_push_status` reads them. For a rejected push, `explain_push_failure` then
+looks for the cause in Git's text. The cause is used for messages, never for decisions.
+"""
 
 import re
 from collections.abc import Sequence
@@ -25,7 +31,7 @@ _UNREPORTED = b"\t[remote failure]"
 _NOT_SENT = "[rejected]"
 """A push's summary for a ref that Git did not send, because the remote advertised an unexpected value for it."""
 
-_CONFLICT = re.compile(r"'(?P<ref>refs/[^']+)' exists; cannot create|directory file conflict")
+_NESTED_REF = re.compile(r"'(?P<ref>refs/[^']+)' exists; cannot create|directory file conflict")
 _FORBIDDEN = "The requested URL returned error: 403"
 _NO_ATOMIC = "does not support --atomic"
 
@@ -41,10 +47,34 @@ class PushFailureCause(Struct, frozen=True):
     """Whether the cause is in the clone, so that another state location would not help."""
 
 
+def has_push_status(result: GitResult) -> bool:
+    """Check whether every ref has a reported status. A rejection exits with code 1 and prints a line per ref."""
+    if result.code != 1:
+        return result.code == 0
+    lines = [line for line in result.stdout.splitlines() if line[1:2] == b"\t"]
+    return bool(lines) and not any(_UNREPORTED in line for line in lines)
+
+
+def parse_push_status(updates: Sequence[RefUpdate], result: GitResult, tries: int) -> PushResult:
+    """Return the status of each updated ref. `tries` is the number of times that the push was attempted."""
+    status_if_unlisted = RefStatus.MOVED if result.code == 0 else RefStatus.UNKNOWN
+    statuses = {update.ref: status_if_unlisted for update in updates}
+    reasons = {}
+    for line in result.stdout.decode(errors="replace").splitlines():
+        flag, _, rest = line.partition("\t")
+        refspec, _, summary = rest.partition("\t")
+        ref = refspec.rpartition(":")[2]
+        if flag in _PORCELAIN_FLAGS and ref in statuses:
+            statuses[ref] = RefStatus.OUTPACED if summary.startswith(_NOT_SENT) else _PORCELAIN_FLAGS[flag]
+            if flag == "!":
+                reasons[ref] = without_credentials(summary.partition("] ")[2].strip("()") or summary)
+    return PushResult(statuses, reasons, result.stderr, answered=True, tries=tries)
+
+
 def explain_push_failure(result: PushResult) -> PushFailureCause | None:
     """Return the cause of a rejected push, or None if it is not recognised."""
     output = result.output
-    conflict = _CONFLICT.search(output)
+    conflict = _NESTED_REF.search(output)
     if conflict:
         other = conflict["ref"] or "the conflicting ref"
         return PushFailureCause(
@@ -76,27 +106,3 @@ def explain_push_failure(result: PushResult) -> PushFailureCause | None:
             "set Git's `user.signingKey` to a key that the remote trusts, and `git.sign = true` in nyl.toml",
         )
     return None
-
-
-def _has_push_status(result: GitResult) -> bool:
-    """Check whether every ref has a reported status. A rejection exits with code 1 and prints a line per ref."""
-    if result.code != 1:
-        return result.code == 0
-    lines = [line for line in result.stdout.splitlines() if line[1:2] == b"\t"]
-    return bool(lines) and not any(_UNREPORTED in line for line in lines)
-
-
-def _parse_push_status(updates: Sequence[RefUpdate], result: GitResult, tries: int) -> PushResult:
-    """Parse lines such as `! TAB <commit>:refs/heads/main TAB [remote rejected] (hook declined)`."""
-    status_if_unlisted = RefStatus.MOVED if result.code == 0 else RefStatus.UNKNOWN
-    statuses = {update.ref: status_if_unlisted for update in updates}
-    reasons = {}
-    for line in result.stdout.decode(errors="replace").splitlines():
-        flag, _, rest = line.partition("\t")
-        names, _, summary = rest.partition("\t")
-        ref = names.rpartition(":")[2]
-        if flag in _PORCELAIN_FLAGS and ref in statuses:
-            statuses[ref] = RefStatus.OUTPACED if summary.startswith(_NOT_SENT) else _PORCELAIN_FLAGS[flag]
-            if flag == "!":
-                reasons[ref] = without_credentials(summary.partition("] ")[2].strip("()") or summary)
-    return PushResult(statuses, reasons, result.stderr, answered=True, tries=tries)

@@ -1,22 +1,19 @@
 """Push to and fetch from a remote repository, without changing the user's branches or remote-tracking refs.
 
-`Remote.push` updates several refs atomically, and only if each still has its expected value. If the remote rejects the
-push, `explain_push_failure` looks for the cause in Git's output. The cause is used for messages, never for decisions.
+    remote = Remote(repository, "origin")
+    remote.fetch("refs/heads/main")    # {"refs/heads/main": "<commit>"}
 
-A fetch writes to a private *namespace*: `fetch("refs/heads/main")` writes `refs/nyl-fetched/<digest>/refs/heads/main`,
-where the digest identifies the URL and the patterns. A fetch with a depth also moves a shallow clone's *boundary*: the
-commits in `.git/shallow`, whose parents Git treats as absent.
+The fetch writes `refs/nyl-fetched/<digest>/refs/heads/main`, in a private *namespace* whose digest identifies the URL
+and the patterns. A fetch with a depth also moves a shallow clone's *boundary*: the commits in `.git/shallow`, whose
+parents Git treats as absent.
 
-Refs are fetched by pattern, and the methods differ in how much history a shallow clone receives:
-
-* `fetch` takes all new commits, `fetch_depth` at least the last few, and `fetch_tips` only the last one.
-* `deepen` extends the history that the clone already has.
-
-Commits are fetched by ID:
-
-* `fetch_commits` tries once, and returns False after any failure.
-* `request_commits` retries, and tells a missing commit from a rejected request or a failed connection.
-* `request_graph` is like `request_commits`, but keeps only the commits' ancestry.
+    Method            Requests    A shallow clone receives          After a failure
+    fetch             patterns    all new commits                   retries, then raises
+    fetch_depth       patterns    at least the last few commits     retries, then raises
+    fetch_tips        patterns    only the last commit              retries, then raises
+    fetch_commits     IDs         the commits, to a given depth     returns False
+    request_commits   IDs         the same                          retries; reports a missing commit or a rejection
+    request_graph     IDs         only the commits' ancestry        the same
 """
 
 import hashlib
@@ -47,7 +44,7 @@ from nyl.git.remote.network import (
     succeeded,
     unavailable,
 )
-from nyl.git.remote.push_output import _has_push_status, _parse_push_status
+from nyl.git.remote.push_output import has_push_status, parse_push_status
 from nyl.git.repository import Repository
 from nyl.git.shallow import boundary, is_boundary_locked, preserving_history, remove_from_boundary
 from nyl.git.updates import CommitFetch, PushResult, RefStatus, RefUpdate, always, matching
@@ -79,17 +76,16 @@ class Remote:
 
     def __init__(self, repository: Repository, url_or_name: str, timeout: float = DEFAULT_TIMEOUT) -> None:
         is_name = not (":" in url_or_name or url_or_name.startswith(("/", ".")))
-        configured = repository.remote_url(url_or_name) if is_name else None
+        configured_url = repository.remote_url(url_or_name) if is_name else None
         self._repository = repository
         self._timeout = timeout
         self._settings: tuple[tuple[str, str], ...] = ()
         self._name: str | None = None
-        # `_address` is the remote's name or URL on Git's command line.
-        if configured is None:
+        if configured_url is None:
             self._url = check_url(url_or_name)
-            self._address = url_or_name
+            self._address = url_or_name  # for Git's command line
         else:
-            self._url = configured
+            self._url = configured_url
             self._address = _ALIAS
             self._settings = _alias_settings(repository, url_or_name)
             self._name = url_or_name
@@ -114,18 +110,20 @@ class Remote:
         command = ["push", "--porcelain", "--progress", "--atomic", "--no-verify", "--no-signed", "--no-follow-tags"]
         # An explicit expected value makes each update a compare-and-swap. An empty one requires an absent ref.
         command += [f"--force-with-lease={update.ref}:{update.expected or ''}" for update in updates]
-        receiver = receive_pack(self._repository, self._url)
+        receiver = _receive_pack_command(self._repository, self._url)
         command += [f"--receive-pack={receiver}"] if receiver else []
         command += ["--", self._address, *(f"{update.new or ''}:{update.ref}" for update in updates)]
         push = replace(self._network_command(command, "push to"), go_on=go_on)
-        last = run_network_command(self._repository, push, lambda result: _has_push_status(result) or not go_on())
-        if not _has_push_status(last.result):
+        last_try = run_network_command(self._repository, push, lambda result: has_push_status(result) or not go_on())
+        if not has_push_status(last_try.result):
             unknown = {update.ref: RefStatus.UNKNOWN for update in updates}
-            return PushResult(unknown, text=last.result.stderr, answered=False, tries=last.tries)
-        pushed = _parse_push_status(updates, last.result, last.tries)
+            return PushResult(unknown, text=last_try.result.stderr, answered=False, tries=last_try.tries)
+        pushed = parse_push_status(updates, last_try.result, last_try.tries)
         if RefStatus.REFUSED in pushed.statuses.values():
             self._repository.signing.record_rejection(pushed.output)
         return pushed
+
+    # Fetching refs by pattern
 
     def fetch(self, *patterns: str) -> dict[str, str]:
         """Fetch the matching refs in one round trip and return them. Concurrent fetches do not affect the result.
@@ -135,10 +133,7 @@ class Remote:
         return self._fetch(patterns, ())
 
     def fetch_depth(self, depth: int, *patterns: str) -> dict[str, str]:
-        """Fetch at least the last `depth` commits of the matching refs, keeping all local history.
-
-        Unlike `deepen`, this fetches nothing for other refs.
-        """
+        """Fetch at least the last `depth` commits of the matching refs, keeping all local history."""
         return self._fetch(patterns, self._depth_options(depth))
 
     def fetch_tips(self, tips: Sequence[str], complete: Sequence[str] = ()) -> dict[str, str]:
@@ -147,6 +142,19 @@ class Remote:
         Git has one depth per fetch, so a `complete` ref with several new commits takes a second round trip.
         """
         return self._fetch_tips(tips, complete, 1)
+
+    def kept_ref(self, pattern: str) -> str:
+        """Return the private ref in which `fetch(pattern)` keeps its result, so that it can be read offline."""
+        return f"{FETCHED}/{self._digest((pattern,))}/{pattern}"
+
+    def tracking_ref(self, ref: str) -> str | None:
+        """Return a branch's remote-tracking ref, or None for other refs and unnamed remotes."""
+        branch = ref.removeprefix("refs/heads/")
+        return f"refs/remotes/{self._name}/{branch}" if self._name and branch != ref else None
+
+    def _fetch(self, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
+        with self._lock_namespace(patterns) as namespace:
+            return matching(self._fetch_into(namespace, patterns, options), patterns)
 
     def _fetch_tips(self, tips: Sequence[str], complete: Sequence[str], depth: int) -> dict[str, str]:
         """Like `fetch_tips`, but fetch the last `depth` commits of each ref in `tips`."""
@@ -167,12 +175,43 @@ class Remote:
                 refs = self._fetch_into(namespace, patterns, ())
         return matching(refs, patterns)
 
-    def _fetch(self, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
-        with self._lock_namespace(patterns) as namespace:
-            return matching(self._fetch_into(namespace, patterns, options), patterns)
+    def _fetch_into(self, namespace: str, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
+        # Git fails if a ref that is requested by name does not exist. With `refs/heads/main*`, it prunes the local copy
+        # instead. Callers filter out additional matches, such as `main-old`.
+        globs = dict.fromkeys(pattern if "*" in pattern else f"{pattern}*" for pattern in patterns)
+        refspecs = [f"+{glob}:{namespace}/{glob}" for glob in globs]
+        with preserving_history(self._repository):
+            try:
+                self._fetch_refspecs(refspecs, options)
+            except NylError:
+                # A killed fetch leaves ref locks behind, which would make every later fetch fail.
+                if not _remove_stale_locks(self._repository, namespace):
+                    raise
+                self._fetch_refspecs(refspecs, options)
+        return {ref.removeprefix(f"{namespace}/"): oid for ref, oid in self._read_refs(namespace).items()}
 
-    def _depth_options(self, depth: int | None) -> tuple[str, ...]:
-        return (f"--depth={depth}",) if depth and self.may_be_shallow else ()
+    def _fetch_refspecs(self, refspecs: Sequence[str], options: Sequence[str]) -> None:
+        """Run the fetch. A subclass overrides this method and `_read_refs` to use GitPython."""
+        self._run_fetch("fetch", *FETCH_OPTIONS, "--prune", *options, "--", self._address, *refspecs)
+
+    def _read_refs(self, namespace: str) -> dict[str, str]:
+        return list_refs(self._repository, namespace)
+
+    def _run_fetch(self, *command: str) -> None:
+        """Run a fetch, and repeat it without `--depth` if that option may have made it fail."""
+        without_depth = tuple(word for word in command if not word.startswith("--depth="))
+
+        def failed_on_depth(result: GitResult) -> bool:
+            return without_depth != command and _rejects_depth(result)
+
+        def is_final(result: GitResult) -> bool:
+            return succeeded(result) or failed_on_depth(result)
+
+        result = run_network_command(self._repository, self._network_command(command, "fetch from"), is_final).result
+        if failed_on_depth(result):
+            self._run_fetch(*without_depth)
+        elif not succeeded(result):
+            raise fetch_error(self._repository, self.description, result)
 
     @contextmanager
     def _lock_namespace(self, patterns: Sequence[str]) -> Iterator[str]:
@@ -185,14 +224,14 @@ class Remote:
         with locked_namespace(self._repository, self._digest(patterns), patterns) as namespace, boundary_lock:
             yield namespace
 
-    def kept_ref(self, pattern: str) -> str:
-        """Return the private ref in which `fetch(pattern)` keeps its result, so that it can be read offline."""
-        return f"{FETCHED}/{self._digest((pattern,))}/{pattern}"
+    def _digest(self, patterns: Sequence[str]) -> str:
+        text = "\n".join([self._url, *sorted(patterns)])
+        return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:16]
 
-    def tracking_ref(self, ref: str) -> str | None:
-        """Return a branch's remote-tracking ref, or None for other refs and unnamed remotes."""
-        branch = ref.removeprefix("refs/heads/")
-        return f"refs/remotes/{self._name}/{branch}" if self._name and branch != ref else None
+    def _depth_options(self, depth: int | None) -> tuple[str, ...]:
+        return (f"--depth={depth}",) if depth and self.may_be_shallow else ()
+
+    # Fetching commits by ID
 
     def fetch_object(self, oid: str) -> bool:
         """Call `fetch_commits` for a single commit."""
@@ -251,6 +290,8 @@ class Remote:
             raise fetch_error(self._repository, self.description, result)
         return outcome, result
 
+    # Queries that fetch nothing
+
     def list(self, *patterns: str) -> dict[str, str]:
         """Return the matching refs without fetching objects."""
         refs = parse_refs(self._query("ls-remote", "--", self._address, *patterns))
@@ -290,52 +331,11 @@ class Remote:
             raise unavailable(self.description, result)
         return result.stdout
 
-    def _fetch_into(self, namespace: str, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
-        # Git fails if a ref that is requested by name does not exist. With `refs/heads/main*`, it prunes the local copy
-        # instead. Callers filter out additional matches, such as `main-old`.
-        globs = dict.fromkeys(pattern if "*" in pattern else f"{pattern}*" for pattern in patterns)
-        refspecs = [f"+{glob}:{namespace}/{glob}" for glob in globs]
-        with preserving_history(self._repository):
-            try:
-                self._fetch_refspecs(refspecs, options)
-            except NylError:
-                # A killed fetch leaves ref locks behind, which would make every later fetch fail.
-                if not remove_dead_locks(self._repository, namespace):
-                    raise
-                self._fetch_refspecs(refspecs, options)
-        return {ref.removeprefix(f"{namespace}/"): oid for ref, oid in self._read_refs(namespace).items()}
-
-    def _fetch_refspecs(self, refspecs: Sequence[str], options: Sequence[str]) -> None:
-        self._run_fetch("fetch", *FETCH_OPTIONS, "--prune", *options, "--", self._address, *refspecs)
-
-    def _read_refs(self, namespace: str) -> dict[str, str]:
-        return list_refs(self._repository, namespace)
-
-    def _run_fetch(self, *command: str) -> None:
-        """Run a fetch, and repeat it without `--depth` if that option may have made it fail."""
-        without_depth = tuple(word for word in command if not word.startswith("--depth="))
-
-        def failed_on_depth(result: GitResult) -> bool:
-            return without_depth != command and _rejects_depth(result)
-
-        def is_final(result: GitResult) -> bool:
-            return succeeded(result) or failed_on_depth(result)
-
-        result = run_network_command(self._repository, self._network_command(command, "fetch from"), is_final).result
-        if failed_on_depth(result):
-            self._run_fetch(*without_depth)
-        elif not succeeded(result):
-            raise fetch_error(self._repository, self.description, result)
-
-    def _network_command(self, command: Sequence[str], doing: str) -> NetworkCommand:
-        return NetworkCommand(command, f"{doing} {self.description}", self._timeout, self._settings)
-
-    def _digest(self, patterns: Sequence[str]) -> str:
-        text = "\n".join([self._url, *sorted(patterns)])
-        return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:16]
+    def _network_command(self, command: Sequence[str], action: str) -> NetworkCommand:
+        return NetworkCommand(command, f"{action} {self.description}", self._timeout, self._settings)
 
 
-def receive_pack(repository: Repository, url: str) -> str | None:
+def _receive_pack_command(repository: Repository, url: str) -> str | None:
     """Return a receive-pack command that skips the user's global hooks, or None if the default is safe.
 
     A push to a local path starts `git receive-pack` on this machine. That process reads the user's global
@@ -345,22 +345,19 @@ def receive_pack(repository: Repository, url: str) -> str | None:
         return None
     folder = Path(repository.root or repository.git_dir) / url.removeprefix("file://")
     git_dir = folder / ".git" if (folder / ".git").is_dir() else folder
-    own = repository.git("config", "--file", str(git_dir / "config"), "--type=path", "core.hooksPath")
-    hooks = own.stdout.decode(errors="surrogateescape").strip() or str(git_dir / "hooks")
+    own_setting = repository.git("config", "--file", str(git_dir / "config"), "--type=path", "core.hooksPath")
+    hooks = own_setting.stdout.decode(errors="surrogateescape").strip() or str(git_dir / "hooks")
     return f"git -c core.hooksPath={shlex.quote(hooks)} receive-pack"
 
 
-def remove_dead_locks(repository: Repository, namespace: str) -> bool:
+def _remove_stale_locks(repository: Repository, namespace: str) -> bool:
     """Remove stale ref locks and return whether there were any. The caller must hold the namespace's lock."""
     now = repository.clock.now().epoch_seconds
-    dead = [
-        lock
-        for lock in (repository.common_dir / namespace).rglob("*.lock")
-        if now - _modified_at(lock) > _STALE_LOCK_SECONDS
-    ]
-    for lock in dead:
+    locks = (repository.common_dir / namespace).rglob("*.lock")
+    stale_locks = [lock for lock in locks if now - _modified_at(lock) > _STALE_LOCK_SECONDS]
+    for lock in stale_locks:
         lock.unlink(missing_ok=True)
-    return bool(dead)
+    return bool(stale_locks)
 
 
 def _alias_settings(repository: Repository, name: str) -> tuple[tuple[str, str], ...]:

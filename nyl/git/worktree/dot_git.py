@@ -1,4 +1,12 @@
-"""Write a checkout's .git directory."""
+"""Give a unit's temporary checkout a disposable `.git` directory, so that its Git commands work as they do in a clone.
+
+Suppose that a script runs `git describe`, and then `git tag`. It must see the real repository's tags, but not add any:
+
+1. `ref_snapshot` reads the real repository's refs, from which the caller builds a `Clone`.
+2. `GitDirectory.restore` writes that `Clone` as a `.git` directory, and writes it again after a unit has changed it.
+
+`metadata_outside` moves the directory out of the checkout while a program hashes the files.
+"""
 
 import os
 import re
@@ -15,7 +23,7 @@ from nyl.git.local_refs import list_refs
 from nyl.git.repository import Repository
 from nyl.git.worktree.scans import Scan, remove, scan
 
-_NAMESPACES = ("refs/heads/", "refs/tags/", "refs/remotes/")
+_COPIED_NAMESPACES = ("refs/heads/", "refs/tags/", "refs/remotes/")
 _FETCHED_NAMESPACE = "refs/nyl-fetched/"
 _FETCHED_TAG = re.compile(rf"{_FETCHED_NAMESPACE}[^/]+/(refs/tags/.+)")
 """A tag that nyl fetched into its private namespace, such as `refs/nyl-fetched/<digest>/refs/tags/v1`."""
@@ -23,7 +31,7 @@ _SYMBOLIC_PREFIX = "ref: "
 _CONFIG = (
     "[core]\n\tbare = false\n\tautocrlf = false\n\tfsmonitor = false\n[gc]\n\tauto = 0\n[submodule]\n\tactive = .\n"
 )
-_ORIGIN = """[remote "origin"]
+_ORIGIN_CONFIG = """[remote "origin"]
 \turl = "{url}"
 \tpushurl = /dev/null/nyl-checkouts-cannot-push
 \tfetch = +refs/heads/*:refs/remotes/origin/*
@@ -55,7 +63,7 @@ def ref_snapshot(repository: Repository, commit: str) -> dict[str, str]:
     """
     all_refs = _read_refs(repository)
     fetched_tags = {match[1]: value for ref, value in all_refs.items() if (match := _FETCHED_TAG.fullmatch(ref))}
-    refs = fetched_tags | {ref: value for ref, value in all_refs.items() if ref.startswith(_NAMESPACES)}
+    refs = fetched_tags | {ref: value for ref, value in all_refs.items() if ref.startswith(_COPIED_NAMESPACES)}
     symbolic = {ref: value for ref, value in refs.items() if value.startswith(_SYMBOLIC_PREFIX)}
     head = _read(repository.git_dir / "HEAD")
     files = {
@@ -79,6 +87,7 @@ class GitDirectory:
         self._clone = clone
         self._index = index
         self._written: Scan | None = None
+        """The metadata of the directory's files after it was last written."""
 
     def restore(self) -> bool:
         """Write the directory unless it is unchanged since the last call. Return True if written. Raises OSError."""
@@ -109,7 +118,7 @@ class GitDirectory:
         if not self._clone.filter_settings:
             return ""
         file = self._index.absolute().with_name("filters")
-        file.write_bytes(os.fsencode("".join(_setting(*setting) for setting in self._clone.filter_settings)))
+        file.write_bytes(os.fsencode("".join(_format_setting(*setting) for setting in self._clone.filter_settings)))
         return f'[include]\n\tpath = "{_escaped(str(file))}"\n'
 
 
@@ -136,7 +145,7 @@ def metadata_outside(checkout: Path) -> Iterator[None]:
 def _read_refs(repository: Repository) -> dict[str, str]:
     """Return each ref's value: an object ID, or `ref: <target>` for a symbolic ref."""
     common = repository.common_dir
-    namespaces = (*_NAMESPACES, _FETCHED_NAMESPACE)
+    namespaces = (*_COPIED_NAMESPACES, _FETCHED_NAMESPACE)
     if (common / "reftable").is_dir():
         return list_refs(repository, *namespaces)
     # Loose refs are read first, so that a concurrent `git pack-refs` cannot hide one.
@@ -162,10 +171,10 @@ def _read(file: Path) -> str:
 
 
 def _config(clone: Clone) -> str:
-    return _CONFIG + (_ORIGIN.format(url=_escaped(_public_url(clone.url))) if clone.url else "")
+    return _CONFIG + (_ORIGIN_CONFIG.format(url=_escaped(_public_url(clone.url))) if clone.url else "")
 
 
-def _setting(name: str, value: str) -> str:
+def _format_setting(name: str, value: str) -> str:
     """Format a setting with a subsection, such as `filter.git-crypt.smudge`."""
     section, _, rest = name.partition(".")
     subsection, _, key = rest.rpartition(".")

@@ -1,4 +1,13 @@
-"""Capture a working tree as a commit."""
+"""Capture a working tree's files as a *snapshot* commit, for commands with `--worktree`.
+
+`nyl plan --worktree` calls `capture`, and uses the snapshot as its source commit. That does not change the index, HEAD
+or any branch. A snapshot has no parent, and a trailer names its *base*, the commit that was checked out:
+
+    Nyl-Worktree-Base: <commit>
+
+nyl's state records the snapshot's ref, `refs/nyl-worktrees/<snapshot>`. `worktree_commit_of` finds the snapshot in such
+a ref, and `base_or_commit` finds the base of a snapshot.
+"""
 
 import os
 import re
@@ -26,10 +35,7 @@ from nyl.git.process import command_failed
 from nyl.git.repository import Repository
 
 _NAMESPACE = "refs/nyl-worktrees"
-"""Contains one ref per snapshot, named after its commit."""
-
 _BASE_TRAILER = "Nyl-Worktree-Base"
-
 _AUTHOR = Identity("nyl", "nyl@localhost")
 
 
@@ -37,7 +43,7 @@ class WorktreeSnapshot(Struct, frozen=True):
     """A captured working tree.
 
     `base` is the checked-out commit, or None before the first commit. `created` is false if an identical snapshot
-    already existed. `seconds` is the duration of the capture.
+    already existed. `files` is the number of its files, and `seconds` the duration of the capture.
     """
 
     commit: str
@@ -50,17 +56,6 @@ class WorktreeSnapshot(Struct, frozen=True):
     def ref(self) -> str:
         """The local ref that protects the snapshot from garbage collection."""
         return f"{_NAMESPACE}/{self.commit}"
-
-
-def is_snapshot_ref(revision: str | None) -> bool:
-    """Return whether a recorded source revision is a working tree snapshot."""
-    return (revision or "").startswith(f"{_NAMESPACE}/")
-
-
-def snapshot_of(revision: str) -> str | None:
-    """Return the commit of a snapshot ref, or None for any other revision."""
-    namespace, _, commit = revision.rpartition("/")
-    return commit if namespace == _NAMESPACE else None
 
 
 def capture(repository: Repository, base: str | None, exclude: Path | None = None) -> WorktreeSnapshot:
@@ -83,14 +78,25 @@ def capture(repository: Repository, base: str | None, exclude: Path | None = Non
     with TemporaryDirectory(prefix="nyl-index-", dir=repository.git_dir) as folder:
         index_env = {"GIT_INDEX_FILE": str(_copy_index(repository, Path(folder)))}
         if excluded:
-            _reject_tracked(repository, excluded, index_env)
+            _reject_tracked_cache(repository, excluded, index_env)
         _add_all(repository, excluded, index_env)
         files = os.fsdecode(repository.checked("ls-files", "-z", "--cached", env=index_env)).split("\0")[:-1]
         _reject_unfiltered(repository, root, base, files, index_env)
         tree = repository.checked("write-tree", env=index_env).decode().strip()
-    commit = _commit(repository, tree, base)
+    commit = _write_commit(repository, tree, base)
     created = _create_ref(repository, commit)
     return WorktreeSnapshot(commit, base, created, len(files), repository.clock.monotonic() - started)
+
+
+def worktree_commit_of(revision: str) -> str | None:
+    """Return the commit of a snapshot ref, or None for any other revision."""
+    namespace, _, commit = revision.rpartition("/")
+    return commit if namespace == _NAMESPACE else None
+
+
+def is_snapshot_ref(revision: str | None) -> bool:
+    """Return whether a recorded source revision is a working tree snapshot."""
+    return (revision or "").startswith(f"{_NAMESPACE}/")
 
 
 def base_or_commit(repository: Repository, commit: str) -> str:
@@ -128,7 +134,7 @@ def _copy_index(repository: Repository, folder: Path) -> Path:
     return index
 
 
-def _reject_tracked(repository: Repository, folder: str, index_env: dict[str, str]) -> None:
+def _reject_tracked_cache(repository: Repository, folder: str, index_env: dict[str, str]) -> None:
     listing = repository.checked("--literal-pathspecs", "ls-files", "-z", "--cached", "--", folder, env=index_env)
     tracked = os.fsdecode(listing).split("\0")[:-1]
     if tracked:
@@ -196,7 +202,7 @@ def _stored_headers(repository: Repository, base: str | None, name: str) -> Iter
         return FilteredFiles(repository, objects, objects.tree(base)).stored_headers(name)
 
 
-def _commit(repository: Repository, tree: str, base: str | None) -> str:
+def _write_commit(repository: Repository, tree: str, base: str | None) -> str:
     message = f"nyl: worktree snapshot\n\n{_BASE_TRAILER}: {base or 'none'}\n"
     # With a fixed author and date, the same files and base result in the same commit.
     spec = CommitSpec(message.encode(), _AUTHOR, seconds=0, tree=tree)

@@ -1,14 +1,14 @@
-"""Inspect a state without changing it.
+"""Inspect a state's stored files without changing them: `nyl state check` and `nyl state show`.
 
-`check` implements `nyl state check`. Suppose that a person deletes a unit's desired document with Git. `check` then
-reports both the observed document that has lost its counterpart, and the commit that nyl did not write. It checks:
+Suppose that a person deletes a unit's desired document with Git. `check` then reports both the observed document that
+has lost its counterpart, and the commit that nyl did not write. It checks:
 
 1. Each file, against its schema and its path.
 2. The relations between files: the receipts' artifacts, and `relation_problems`.
 3. The lease and the refs of runs, which must be readable.
-4. The history of each state ref, with `check_chain`.
+4. The history of each state ref, with `check_history`.
 
-`raw_documents` implements `nyl state show`, and reads the stored documents without decoding them.
+`raw_documents` returns the same files without decoding them, for `nyl state show`.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -21,7 +21,7 @@ from nyl.core.canonical import digest
 from nyl.core.diagnostics import NylError
 from nyl.core.schemas import Validator
 from nyl.core.yaml import io as yamlio
-from nyl.state.admin.commit_checks import Chain, check_chain
+from nyl.state.admin.commit_checks import CheckedHistory, check_history
 from nyl.state.admin.relations import LocatedDocument, relation_problems
 from nyl.state.model.commit_message import READ_DESIRED, READ_OBSERVED
 from nyl.state.model.documents import (
@@ -76,39 +76,21 @@ class _CheckedFile(Struct, frozen=True):
 
 
 def check(access: StateAccess) -> CheckResult:
-    """Check schemas, names, digests, uids, references and the chain of transition commits.
+    """Check schemas, names, digests, uids, references and the history of transition commits.
 
     Raises NYL-STATE-MISSING, NYL-STATE-DIVERGED and NYL-REMOTE-UNAVAILABLE. Other problems are part of the result.
     """
     tips, (desired, observed) = _fetch_state(access)
-    problems: list[NylError] = []
-    checked = [
-        *_check_files(access, desired, DESIRED_ROLES, problems),
-        *_check_files(access, observed, OBSERVED_ROLES, problems),
-    ]
+    outcomes = [*_check_files(access, desired, DESIRED_ROLES), *_check_files(access, observed, OBSERVED_ROLES)]
+    checked = [outcome for outcome in outcomes if isinstance(outcome, _CheckedFile)]
+    problems = [outcome for outcome in outcomes if isinstance(outcome, NylError)]
     problems.extend(_artifact_problems(checked))
     located = [LocatedDocument(entry.file.unit, entry.file.name, entry.origin, entry.document) for entry in checked]
     problems.extend(relation_problems(located))
     problems.extend(_unreadable_refs(access, tips))
-    chains = list(_chains(access, desired, observed))
-    problems.extend(problem for chain in chains for problem in chain.problems)
-    return CheckResult(len(checked), sum(chain.commits for chain in chains), tuple(problems))
-
-
-def raw_documents(access: StateAccess, snapshot: StateSnapshot) -> dict[str, Any]:
-    """Return the plain data of every state file, including artifacts, by path."""
-    documents: dict[str, Any] = {}
-    # state.yaml is on both refs. Return the desired ref's copy.
-    observed_only = OBSERVED_ROLES - DESIRED_ROLES
-    for commit, roles in ((snapshot.desired_commit, DESIRED_ROLES), (snapshot.observed_commit, observed_only)):
-        files = {
-            path: entry.oid
-            for path, entry in access.documents.tree(commit).items()
-            if (found := access.paths.parse(path)) is not None and found.role in roles
-        }
-        contents = access.documents.contents(files.values())
-        documents.update({path: yamlio.load_stored(contents[oid], path) for path, oid in files.items()})
-    return dict(sorted(documents.items()))
+    histories = list(_check_histories(access, desired, observed))
+    problems.extend(problem for history in histories for problem in history.problems)
+    return CheckResult(len(checked), sum(history.commits for history in histories), tuple(problems))
 
 
 def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
@@ -125,24 +107,20 @@ def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
         return tips, access.state_commits(tips, limit=None)
 
 
-def _check_files(
-    access: StateAccess, commit: str, roles: frozenset[FileRole], problems: list[NylError]
-) -> Iterator[_CheckedFile]:
-    """Yield the commit's valid files that have one of `roles`, and append the errors to `problems`."""
-    tree = access.documents.tree(commit)
-    contents = access.documents.contents([entry.oid for path, entry in tree.items() if access.paths.owns(path)])
-    for path, entry in tree.items():
-        if not access.paths.owns(path):
-            continue
+def _check_files(access: StateAccess, commit: str, roles: frozenset[FileRole]) -> Iterator[_CheckedFile | NylError]:
+    """Yield each of the commit's files that has one of `roles`, or its error if it is invalid."""
+    blobs = {path: entry.oid for path, entry in access.documents.tree(commit).items() if access.paths.owns(path)}
+    contents = access.documents.contents(blobs.values())
+    for path, blob in blobs.items():
         origin = Origin(commit, path)
         file = access.paths.parse(path)
         if file is None:
-            problems.append(corrupt(origin, "its path is not a valid state document path"))
+            yield corrupt(origin, "its path is not a valid state document path")
         elif file.role in roles:
             try:
-                yield _check_file(access, file, origin, contents[entry.oid])
+                yield _check_file(access, file, origin, contents[blob])
             except NylError as problem:
-                problems.append(problem)
+                yield problem
 
 
 def _check_file(access: StateAccess, file: StateFile, origin: Origin, data: bytes) -> _CheckedFile:
@@ -173,6 +151,7 @@ def _check_identity(access: StateAccess, file: StateFile, origin: Origin, docume
 
 
 def _artifact_problems(checked: list[_CheckedFile]) -> Iterator[NylError]:
+    """Check that the artifact files are exactly those that the receipts list, with the same digests."""
     artifacts = {(entry.file.unit, entry.file.name): entry for entry in checked if entry.file.role is FileRole.ARTIFACT}
     listed = set()
     for entry in checked:
@@ -208,7 +187,23 @@ def _unreadable_refs(access: StateAccess, tips: RefTips) -> Iterator[NylError]:
             yield problem
 
 
-def _chains(access: StateAccess, desired: str, observed: str) -> Iterator[Chain]:
-    yield check_chain(access, access.refs.desired, desired, READ_DESIRED)
+def _check_histories(access: StateAccess, desired: str, observed: str) -> Iterator[CheckedHistory]:
+    yield check_history(access, access.refs.desired, desired, READ_DESIRED)
     if not access.refs.shared:
-        yield check_chain(access, access.refs.observed, observed, READ_OBSERVED)
+        yield check_history(access, access.refs.observed, observed, READ_OBSERVED)
+
+
+def raw_documents(access: StateAccess, snapshot: StateSnapshot) -> dict[str, Any]:
+    """Return the plain data of every state file, including artifacts, by path."""
+    documents: dict[str, Any] = {}
+    # state.yaml is on both refs. Return the desired ref's copy.
+    observed_only = OBSERVED_ROLES - DESIRED_ROLES
+    for commit, roles in ((snapshot.desired_commit, DESIRED_ROLES), (snapshot.observed_commit, observed_only)):
+        files = {
+            path: entry.oid
+            for path, entry in access.documents.tree(commit).items()
+            if (found := access.paths.parse(path)) is not None and found.role in roles
+        }
+        contents = access.documents.contents(files.values())
+        documents.update({path: yamlio.load_stored(contents[oid], path) for path, oid in files.items()})
+    return dict(sorted(documents.items()))

@@ -1,4 +1,8 @@
-"""Check the commits of a state ref."""
+"""Check the commits of a state ref, for `nyl state check`.
+
+Suppose that a person edits a receipt with Git. `check_history` reports that commit, because it lacks nyl's trailers. It
+also reports a commit that was based on outdated state, and a `nyl lease break` that two commits record.
+"""
 
 from collections.abc import Iterator
 
@@ -11,14 +15,14 @@ from nyl.state.storage.access import StateAccess
 from nyl.state.storage.history import transitions
 
 
-class Chain(Struct, frozen=True):
+class CheckedHistory(Struct, frozen=True):
     """The number of commits that changed the environment's files, and their problems."""
 
     commits: int
     problems: tuple[NylError, ...]
 
 
-def check_chain(access: StateAccess, ref: str, tip: str, read_trailer: str) -> Chain:
+def check_history(access: StateAccess, ref: str, tip: str, read_trailer: str) -> CheckedHistory:
     """Check every commit on a state ref that changed this environment's files, oldest first.
 
     Each must have been written by nyl, based on a commit that includes the previous change. That need not be its
@@ -38,7 +42,7 @@ def check_chain(access: StateAccess, ref: str, tip: str, read_trailer: str) -> C
         if why is not None:
             problems.append(_commit_error(access, ref, commit, why))
         previous_index = index
-    return Chain(count, (*problems, *_repeated_lease_breaks(access, ref, tip)))
+    return CheckedHistory(count, (*problems, *_repeated_lease_breaks(access, ref, tip)))
 
 
 def _state_commits(access: StateAccess, tip: str) -> Iterator[tuple[str, TransitionRecord]]:

@@ -1,17 +1,10 @@
-"""Unpublished work in the local copy of a state: detection, `nyl state reset` and `nyl state publish`.
+"""Find the work in a clone's *local copy* of a state that the remote lacks.
 
-For example, `nyl reconcile --local` commits to the clone's own state refs during an outage. `check_published` then
-stops commands that use the remote, until `publish` pushes that work or `drop` discards it.
+During an outage, `nyl reconcile --local` commits to the clone's own state refs, and leaves its run refs there too.
+`local_work` compares these refs with the remote's commits, or *tips*. `check_published` uses it to stop every command
+that uses the remote, until `nyl state publish` pushes the work or `nyl state reset` drops it.
 
-All three call `local_work`, which compares the clone's refs with the remote's tips. Throughout, `access` reads the
-state on the remote, and `access.repository` is the clone. The remote's tips have two sources:
-
-* `access.seen` remembers the tips of earlier fetches and pushes, in "marker" refs of this clone. It needs no network.
-* `access.seen.check` rejects a fetched history that has lost commits.
-
-`check_published` and `publish` start with the remembered tips, and fetch if that finds work. `drop` never fetches.
-
-A lease is "broken" after `nyl lease break`, until the run that imports the dead run records that break in the state.
+`access` reads the state on the remote, and `access.repository` is the clone.
 """
 
 from collections.abc import Mapping
@@ -38,7 +31,7 @@ class LocalWork(Struct, frozen=True):
     ahead: Mapping[str, str] = {}
     """State ref -> tip, for refs with unpublished commits."""
     claim: LeaseAssessment | None = None
-    """Which run has the local lease, and whether it is alive (not a unit's claim). None without a lease or run."""
+    """Which run has the local lease, and whether it is alive. None without a lease or run."""
     lease: Lease | None = None
     runs: Mapping[str, RunRef] = {}
     """The dead runs that no transition has recorded, or all local runs while one may be alive."""
@@ -55,15 +48,29 @@ def local_ref_tips(repository: Repository, refs: StateRefs) -> RefTips:
     return RefTips(refs, {ref: commit for ref, commit in all_refs.items() if refs.is_own(ref)})
 
 
-def local_work(access: StateAccess, tips: Mapping[str, str]) -> LocalWork:
-    """Return the local work that is not in the remote commits `tips`."""
+def check_published(access: StateAccess) -> None:
+    """Raise NYL-STATE-UNPUBLISHED if the local copy has work that the remote lacks.
+
+    Contacts the remote only if the tips that this clone has last seen there lack that work.
+    """
+    if local_work(access, access.seen.remembered_tips()).is_nothing:
+        return
+    fetched = access.fetch_tips()
+    access.seen.check(fetched.commits)  # Raises if the remote has lost commits.
+    work = local_work(access, fetched.commits)
+    if not work.is_nothing:
+        raise unpublished(access.refs, access.remote.description, tuple(work.ahead), tuple(work.runs))
+
+
+def local_work(access: StateAccess, remote_tips: Mapping[str, str]) -> LocalWork:
+    """Return the local work that `remote_tips` lack."""
     local_tips = local_ref_tips(access.repository, access.refs)
     if not local_tips.commits:
         return LocalWork(local_tips)
     ahead = {}
     for ref in access.refs.state:
         local_tip = local_tips.at(ref)
-        remote_tip = tips.get(ref)
+        remote_tip = remote_tips.get(ref)
         if local_tip is None or local_tip == remote_tip:
             continue
         is_only_behind = remote_tip and is_ancestor(access.repository, local_tip, [remote_tip])
@@ -73,29 +80,15 @@ def local_work(access: StateAccess, tips: Mapping[str, str]) -> LocalWork:
         return LocalWork(local_tips, ahead)
     runs = access.coordination.runs(local_tips, {})
     lease = access.lease(local_tips)
-    signalled_runs = frozenset(local_tips.of_runs(RunRefKind.SIGNALS))
+    signalled_runs = frozenset(local_tips.of_runs(RunRefKind.SIGNALS))  # the runs that may have received holds
     assessment = assess_lease(lease, runs, access.clock.now(), signalled=signalled_runs)
     if assessment.status is not LeaseAvailability.HELD:
         runs = {run: runs[run] for run in assessment.dead_runs}
     return LocalWork(local_tips, ahead, claim=assessment, lease=lease, runs=runs)
 
 
-def check_published(access: StateAccess) -> None:
-    """Raise NYL-STATE-UNPUBLISHED if the local copy has work that the remote lacks.
-
-    Contacts the remote only if its remembered tips lack that work.
-    """
-    if local_work(access, access.seen.remembered_tips()).is_nothing:
-        return
-    fetched = access.fetch_tips()
-    access.seen.check(fetched.commits)
-    work = local_work(access, fetched.commits)
-    if not work.is_nothing:
-        raise unpublished(access.refs, access.remote.description, tuple(work.ahead), tuple(work.runs))
-
-
 def check_no_local_run(refs: StateRefs, work: LocalWork) -> None:
-    """Raise NYL-LEASE-HELD if a local run may be alive, or NYL-LEASE-BROKEN if the local lease is broken."""
+    """Raise NYL-LEASE-HELD if a local run may be alive, or NYL-LEASE-BROKEN after `nyl lease break --local`."""
     assessment = work.claim
     if assessment is not None and (assessment.status is LeaseAvailability.HELD or breaks_of(work.lease)):
         raise local_lease_unavailable(refs, assessment)

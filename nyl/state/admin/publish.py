@@ -1,6 +1,18 @@
-"""Publish local work."""
+"""`nyl state publish`: push the work that commands with --local have recorded only in the clone.
+
+Suppose that `nyl reconcile --local` has committed to the clone's own state refs, the *local copy*, during an outage.
+`publish` finds that `LocalWork`, and chooses a route:
+
+    There is no local work           push nothing, but wait until a broken lease on the remote is imported
+    The remote has no state          push without the lease
+    The remote has no new commits    push under the remote's lease, so that no run starts from outdated state
+    The remote has new commits       push nothing, and return `has_diverged`; `diverged.py` then publishes it as runs
+
+A lease is *broken* after `nyl lease break`, until a run imports its holder and records that in the state.
+"""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
@@ -39,11 +51,7 @@ class Published(Struct, frozen=True):
 def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -> Published:
     """Push local work to the remote atomically, then remove it from the local copy.
 
-    `online` is the remote's store. If it has the state, the push happens under its lease, so that no run starts from
-    outdated state. The remote's dead runs are not imported. If the remote has gained commits that the local copy lacks,
-    the result `has_diverged`: the work stays in the local copy, and `admin.diverged` publishes it as runs to import.
-
-    Nothing is written after a push error, or after one of these:
+    `online` is the remote's store, whose dead runs are not imported. Nothing is written after a push error, or after:
 
     * NYL-LEASE-HELD: a local or remote run is in progress.
     * NYL-LEASE-BROKEN: the local lease is broken. If there is nothing to publish, the remote's lease counts too.
@@ -56,7 +64,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
         await_import(online, request, wait)
         return Published({})
     fetched = access.fetch_tips()
-    access.seen.check(fetched.commits)
+    access.seen.check(fetched.commits)  # Raises if the remote has lost commits.
     remote_has_no_state = all(fetched.at(ref) is None for ref in access.refs.state)
     if remote_has_no_state:
         # For example, the state was created with --local. Taking the lease would fail, because it also reads the state.
@@ -127,12 +135,12 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
     """
     tips = work.tips
     refs = tips.refs
-    wanted = {
+    refs_to_publish = {
         *map(refs.run, work.runs),
         *map(refs.signals, work.runs),
         *map(refs.evidence, tips.of_runs(RunRefKind.EVIDENCE)),
     }
-    updates = [RefUpdate(ref, commit, None) for ref, commit in tips.commits.items() if ref in wanted]
+    updates = [RefUpdate(ref, commit, None) for ref, commit in tips.commits.items() if ref in refs_to_publish]
     # A LANDED lease means that its run wrote the transition commit, but died before it cleaned up. `retired` lists the
     # imported runs whose run refs it would have turned into evidence refs, so publish those refs as evidence.
     if work.lease and work.lease.state is LeaseState.LANDED:
@@ -143,10 +151,8 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
 
 def _delete_local_refs(access: StateAccess, published: RefTips) -> None:
     """Delete published local refs unless they moved or are checked out. Remaining copies are harmless."""
-    clone_refs = EmbeddedRemote(access.repository)
+    clone_refs = EmbeddedRemote(access.repository)  # Its `push` updates this clone's refs.
     checked_out = clone_refs.checked_out(access.refs.state)
     updates = [RefUpdate(ref, None, commit) for ref, commit in published.commits.items() if ref not in checked_out]
-    try:
+    with suppress(NylError):
         clone_refs.push(updates)
-    except NylError:
-        return

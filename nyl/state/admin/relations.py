@@ -1,4 +1,8 @@
-"""Find inconsistent state documents."""
+"""Find state documents that contradict each other or their own fields, for `nyl state check`.
+
+For example, two units must not share a uid, and an observed document needs a desired one with the same uid. A schema
+cannot express these rules. `relation_problems` returns NYL-STATE-CORRUPT for each violation.
+"""
 
 from collections.abc import Iterator
 
@@ -30,65 +34,65 @@ class LocatedDocument(Struct, frozen=True):
     document: object
 
 
-def relation_problems(placed: list[LocatedDocument]) -> Iterator[NylError]:
-    """Yield inconsistencies between the documents in `placed`, such as a uid that two units share.
+def relation_problems(entries: list[LocatedDocument]) -> Iterator[NylError]:
+    """Yield inconsistencies between the documents of one state.
 
     A missing producer is not reported, because its consumers keep the values that they read until they run again.
-    Nor are an environment's outdated `settled` field and attestations of earlier receipts, because nyl ignores both.
+    An outdated `settled` field and attestations of earlier receipts are not reported either, because nyl ignores them.
     """
-    desired = {entry.unit: entry.document for entry in placed if isinstance(entry.document, DesiredUnit)}
-    observed = {entry.unit: entry.document for entry in placed if isinstance(entry.document, ObservedUnit)}
-    uids: dict[str, str] = {}
-    sequences: dict[int, str] = {}
-    for entry in placed:
-        if isinstance(entry.document, DesiredUnit):
-            yield from _desired_problems(entry.origin, entry.document, uids)
-            yield from _lifecycle_problems(entry.origin, entry.document)
-        if isinstance(entry.document, ObservedUnit):
-            yield from _observed_problems(entry.origin, entry.document, desired.get(entry.unit))
-        if isinstance(entry.document, Observation):
-            yield from _observation_problems(entry, entry.document, observed.get(entry.unit))
-        is_unit_attestation = isinstance(entry.document, Attestations) and entry.unit != ENVIRONMENT_SCOPE
-        if is_unit_attestation and entry.unit not in observed:
-            yield corrupt(entry.origin, "the unit has no observed document")
-        if isinstance(entry.document, PromotionRecord):
-            yield from _promotion_problems(entry, entry.document, sequences)
+    desired = {entry.unit: entry.document for entry in entries if isinstance(entry.document, DesiredUnit)}
+    observed = {entry.unit: entry.document for entry in entries if isinstance(entry.document, ObservedUnit)}
+    first_unit_by_uid: dict[str | None, str] = {}
+    first_path_by_sequence: dict[int, str] = {}
+    for entry in entries:
+        match document := entry.document:
+            case DesiredUnit():
+                first_unit = first_unit_by_uid.setdefault(document.unit.uid, document.unit.name)
+                yield from _uid_problems(entry.origin, document, first_unit)
+                yield from _lifecycle_problems(entry.origin, document)
+            case ObservedUnit():
+                yield from _observed_problems(entry.origin, document, desired.get(entry.unit))
+            case Observation():
+                yield from _observation_problems(entry, document, observed.get(entry.unit))
+            case Attestations() if entry.unit != ENVIRONMENT_SCOPE and entry.unit not in observed:
+                yield corrupt(entry.origin, "the unit has no observed document")
+            case PromotionRecord():
+                first_path = first_path_by_sequence.setdefault(document.sequence, entry.name)
+                yield from _promotion_problems(entry, document, first_path)
 
 
-def _desired_problems(origin: Origin, document: DesiredUnit, uids: dict[str, str]) -> Iterator[NylError]:
-    """Check the uid and add it to `uids`, which maps the uids seen so far to their units."""
-    name = document.unit.name
-    uid = document.unit.uid
-    if uid is not None and uids.setdefault(uid, name) != name:
-        yield corrupt(origin, f"unit {uids[uid]} has the same uid {uid}")
-    if uid is not None and not document.execution_key:
+def _uid_problems(origin: Origin, desired: DesiredUnit, first_unit_with_uid: str) -> Iterator[NylError]:
+    uid = desired.unit.uid
+    if uid is not None and first_unit_with_uid != desired.unit.name:
+        yield corrupt(origin, f"unit {first_unit_with_uid} has the same uid {uid}")
+    if uid is not None and not desired.execution_key:
         yield corrupt(origin, "it has `unit.uid` but no `executionKey`")
 
 
-def _lifecycle_problems(origin: Origin, document: DesiredUnit) -> Iterator[NylError]:
-    state = document.lifecycle
-    if (document.hold is not None) != (state is LifecycleState.HELD):
+def _lifecycle_problems(origin: Origin, desired: DesiredUnit) -> Iterator[NylError]:
+    state = desired.lifecycle
+    if (desired.hold is not None) != (state is LifecycleState.HELD):
         yield corrupt(origin, f"the unit is {state}, but `lifecycle.hold` must be set if and only if it is held")
-    if document.deletion is not None and state not in (LifecycleState.DELETING, LifecycleState.HELD):
+    if desired.deletion is not None and state not in (LifecycleState.DELETING, LifecycleState.HELD):
         yield corrupt(origin, f"the unit is {state}, but `lifecycle.deletion` is set")
-    if document.deletion is None and state is LifecycleState.DELETING:
+    if desired.deletion is None and state is LifecycleState.DELETING:
         yield corrupt(origin, "the unit is deleting, but `lifecycle.deletion` is missing")
-    if document.unit.uid is None and state in (LifecycleState.DELETING, LifecycleState.RETAINED):
+    if desired.unit.uid is None and state in (LifecycleState.DELETING, LifecycleState.RETAINED):
         yield corrupt(origin, f"the unit is {state}, but `unit.uid` is missing")
 
 
-def _observed_problems(origin: Origin, document: ObservedUnit, desired: DesiredUnit | None) -> Iterator[NylError]:
+def _observed_problems(origin: Origin, observed: ObservedUnit, desired: DesiredUnit | None) -> Iterator[NylError]:
     if desired is None:
         yield corrupt(origin, "the unit has no desired document")
         return
-    if desired.unit.uid != document.unit.uid:
-        yield corrupt(origin, f"its uid is {document.unit.uid}, but the desired document has {desired.unit.uid}")
-    if document.unit.uid is None and document.receipt is not None:
+    if desired.unit.uid != observed.unit.uid:
+        yield corrupt(origin, f"its uid is {observed.unit.uid}, but the desired document has {desired.unit.uid}")
+    if observed.unit.uid is None and observed.receipt is not None:
         yield corrupt(origin, "it has a receipt but no `unit.uid`")
-    if document.unit.uid is None and document.repair is not None:
+    if observed.unit.uid is None and observed.repair is not None:
         yield corrupt(origin, "it records a repair but has no `unit.uid`")
-    has_teardown_condition = document.condition is not None and document.condition.work is Work.TEARDOWN
-    if (has_teardown_condition or document.teardown is not None) and desired.deletion is None:
+    has_teardown_condition = observed.condition is not None and observed.condition.work is Work.TEARDOWN
+    if (has_teardown_condition or observed.teardown is not None) and desired.deletion is None:
         yield corrupt(origin, "it records a teardown, but the unit is not being deleted")
 
 
@@ -106,11 +110,9 @@ def _observation_problems(
         yield corrupt(entry.origin, "its `executionKey` does not match the unit's receipt")
 
 
-def _promotion_problems(
-    entry: LocatedDocument, record: PromotionRecord, sequences: dict[int, str]
-) -> Iterator[NylError]:
-    """Check a record and add it to `sequences`, which maps the sequences seen so far to their paths."""
+def _promotion_problems(entry: LocatedDocument, record: PromotionRecord, first_path: str) -> Iterator[NylError]:
+    """Check a record. `first_path` is the first PromotionPath whose record has the same sequence number."""
     if record.path != entry.name:
         yield corrupt(entry.origin, f"its path {record.path} does not match its file name")
-    if sequences.setdefault(record.sequence, entry.name) != entry.name:
-        yield corrupt(entry.origin, f"the record of {sequences[record.sequence]} has the same sequence")
+    if first_path != entry.name:
+        yield corrupt(entry.origin, f"the record of {first_path} has the same sequence")

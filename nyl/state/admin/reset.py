@@ -1,4 +1,8 @@
-"""Drop unpublished work."""
+"""`nyl state reset`: drop a clone's unpublished work, and keep a backup of it.
+
+Suppose that `nyl reconcile --local` has committed to the clone's own state refs, the *local copy*, and that work is not
+wanted. `drop` deletes those refs, and keeps their commits under `refs/nyl-dropped/ENVIRONMENT/ID`.
+"""
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
@@ -27,8 +31,7 @@ from nyl.state.storage.errors import drops_other_work
 from nyl.state.storage.push_errors import push_refused
 from nyl.state.storage.writer import Committer
 
-_DROPPED = "refs/nyl-dropped"
-"""Dropped work is kept under this prefix for inspection."""
+_BACKUPS = "refs/nyl-dropped"
 _UNCHANGED_RESULTS = frozenset(
     {"current", "blocked", "held", "pending-teardown", "retained", "drifted", "awaiting-approval"}
 )
@@ -57,8 +60,8 @@ class Dropped(Struct, frozen=True):
 def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Dropped:
     """Move local work to a backup ref in one transaction, without contacting the remote.
 
-    `access` reads the remote's state, and `local` reads the local copy as a --local command does. Each remembers the
-    tips that it has seen in marker refs of its own.
+    `access` reads the remote's state, and `local` reads the local copy as a --local command does. Each has its own
+    *marker* refs, which remember the commits that it has seen, so that it can detect a rewritten history.
 
     Raises the errors of `check_no_local_run`, NYL-PUSH-REFUSED if a state ref is checked out, and NYL-STATE-IN-USE if
     another environment's work would be dropped too.
@@ -83,7 +86,7 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
     # Back up and delete the environment's local refs, except for the state refs without unpublished commits.
     published_refs = set(access.refs.state) - work.ahead.keys()
     dropped_tips = {ref: commit for ref, commit in work.tips.commits.items() if ref not in published_refs}
-    backup_ref = f"{_DROPPED}/{access.refs.environment}/{new_id()}"
+    backup_ref = f"{_BACKUPS}/{access.refs.environment}/{new_id()}"
     backup = RefUpdate(backup_ref, new=_write_backup(access, request, dropped_tips), expected=None)
     work_deletions = [RefUpdate(ref, new=None, expected=commit) for ref, commit in dropped_tips.items()]
     faults.point("before push of reset")
@@ -98,8 +101,8 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
 def _check_other_environments(
     access: StateAccess, work: LocalWork, records: Sequence[TransitionRecord], request: ResetRequest
 ) -> None:
-    named = {record.trailers[ENVIRONMENT] for record in records if ENVIRONMENT in record.trailers}
-    others = named - {access.refs.environment} - request.others
+    environments = {record.trailers[ENVIRONMENT] for record in records if ENVIRONMENT in record.trailers}
+    others = environments - {access.refs.environment} - request.others
     if others:
         raise drops_other_work(access.refs, tuple(work.ahead), tuple(sorted(others)))
 

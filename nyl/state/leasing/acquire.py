@@ -195,7 +195,7 @@ class _Acquisition:
             if request.given_up():
                 raise operation_cancelled(self._access.refs.environment, request.operation)
             # The previous environment's run may already have pushed this lease.
-            push = request.handover.claim(request.run)
+            push = request.handover.take_sent_lease(request.run)
             if push is None:
                 push = prepare_lease(self._access, request, replaced)
             position = push.position

@@ -1,4 +1,13 @@
-"""Break a lease."""
+"""Break the lease of a run whose runner has died.
+
+Suppose that a reconcile of `dev` was killed, and its lease lasts for another hour:
+
+1. `nyl lease break` calls `break_lease`, which marks the lease as broken. A `Break` in it says who did that and why.
+2. The next run takes over the lease, with the `Break` in its field `taken_over`. It imports the dead run, and records
+   the break in its transition commit.
+
+If a missing, moved or diverged state prevents step 2, `nyl recover` calls `release_broken` instead.
+"""
 
 from collections.abc import Callable, Mapping
 from datetime import timedelta
@@ -13,7 +22,6 @@ from nyl.git.config import Identity
 from nyl.git.updates import RefUpdate
 from nyl.state.leasing.acquire import RunRequest, take
 from nyl.state.leasing.grants import Grant, withdraw_quietly
-from nyl.state.leasing.signals import _confirms_update
 from nyl.state.model.coordination import Break, Lease, LeaseState, RunRecord, RunState
 from nyl.state.model.lease import breaks_of, dead_runs, is_live, successor
 from nyl.state.model.paths import StateRefs
@@ -48,7 +56,7 @@ def break_lease(
         now = access.clock.now()
         lease_commit = tips.lease
         lease = access.coordination.lease(lease_commit) if lease_commit else None
-        holder = _held_lease(refs, lease, access.coordination.runs(tips, {}), now)
+        holder = _lease_to_break(refs, lease, access.coordination.runs(tips, {}), now)
         if holder is None:
             return None
         # Pin the holder, so that a retry never breaks the lease of a run that started in the meantime.
@@ -59,14 +67,68 @@ def break_lease(
         spec = Committer(identity, now).lease(broken, (lease_commit,) if lease_commit else ())
         (broken_commit,) = access.writer.write([spec])
         result = access.push([RefUpdate(refs.lease, broken_commit, lease_commit)], "break")
-        if _confirms_update(result, refs.lease):
+        if result.has_moved(refs.lease):
             return broken
         tips = access.fetch_tips()
         if tips.lease == broken_commit:  # the push succeeded, although its response did not show that
             return broken
         refusals = 0 if tips.lease != lease_commit else refusals + 1
-        access.check_refusals(refusals, result)
+        access.check_refusals(refusals, result)  # Raises after a few failures that no other writer explains.
     raise contended(refs, _BREAK_TRIES)
+
+
+def _lease_to_break(refs: StateRefs, lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> Lease | None:
+    """Return the lease to break, reconstructing it for a live run whose lease ref was deleted.
+
+    Returns None if the environment is not held. Raises NYL-LEASE-UNBREAKABLE if the lease is already broken.
+    """
+    if lease is not None and lease.state is LeaseState.HELD:
+        return lease
+    if lease is not None and lease.broken is not None:
+        raise _already_broken_error(refs, lease.broken)
+    live_runs = runs.keys() - dead_runs(lease, runs, now)
+    if not live_runs:
+        return None
+    newest_run = max(live_runs)  # run IDs sort by time
+    record = runs[newest_run].record
+    return Lease(
+        environment=refs.environment,
+        run=record.run,
+        operation=record.operation,
+        runner=record.runner,
+        nonce=new_nonce(),  # makes the lease commit unique
+        state=LeaseState.HELD,
+        taken_at=record.started_at,
+        deadline=record.deadline,
+    )
+
+
+def _mark_broken(holder: Lease, stored: Lease | None, new_break: Break) -> Lease:
+    """Return the holder's lease marked as broken. It keeps other runs' breaks from `stored`, the fetched lease."""
+    earlier = tuple(previous for previous in breaks_of(stored) if previous.run != new_break.run)
+    return replace(successor(holder, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
+
+
+def _already_broken_error(refs: StateRefs, broken: Break) -> NylError:
+    environment = refs.environment
+    return NylError(
+        Code.LEASE_UNBREAKABLE,
+        f"The lease of {environment} was already broken by {broken.by}, and run {broken.run} has not been imported "
+        "yet.",
+        Sentence("run ", command("recover", environment), " to import it, or ", command("reconcile", environment)),
+        environment=environment,
+    )
+
+
+def _other_holder_error(refs: StateRefs, run: str, holder: Lease) -> NylError:
+    environment = refs.environment
+    return NylError(
+        Code.LEASE_UNBREAKABLE,
+        f"The lease of {environment} is held by run {holder.run} ({holder.operation}) by {holder.runner}, not by run "
+        f"{run}. It was not broken.",
+        Sentence("wait for that run to finish, or check it with ", command("lease show", environment)),
+        environment=environment,
+    )
 
 
 def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | None) -> tuple[str, ...]:
@@ -97,60 +159,6 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
             withdraw_quietly(access, committer, grant.position, grant.runs)
             raise push_refused(access.refs, result, access.remote.description)
     return tuple(sorted({*records, *grant.runs}))
-
-
-def _held_lease(refs: StateRefs, lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> Lease | None:
-    """Return the lease to break, reconstructing it for a live run whose lease ref was deleted.
-
-    Returns None if the environment is not held. Raises NYL-LEASE-UNBREAKABLE if the lease is already broken.
-    """
-    if lease is not None and lease.state is LeaseState.HELD:
-        return lease
-    if lease is not None and lease.broken is not None:
-        raise _already_broken_error(refs, lease.broken)
-    live_runs = runs.keys() - dead_runs(lease, runs, now)
-    if not live_runs:
-        return None
-    newest_run = max(live_runs)  # run IDs sort by time
-    record = runs[newest_run].record
-    return Lease(
-        environment=refs.environment,
-        run=record.run,
-        operation=record.operation,
-        runner=record.runner,
-        nonce=new_nonce(),  # makes the lease commit unique
-        state=LeaseState.HELD,
-        taken_at=record.started_at,
-        deadline=record.deadline,
-    )
-
-
-def _already_broken_error(refs: StateRefs, broken: Break) -> NylError:
-    environment = refs.environment
-    return NylError(
-        Code.LEASE_UNBREAKABLE,
-        f"The lease of {environment} was already broken by {broken.by}, and run {broken.run} has not been imported "
-        "yet.",
-        Sentence("run ", command("recover", environment), " to import it, or ", command("reconcile", environment)),
-        environment=environment,
-    )
-
-
-def _other_holder_error(refs: StateRefs, run: str, holder: Lease) -> NylError:
-    environment = refs.environment
-    return NylError(
-        Code.LEASE_UNBREAKABLE,
-        f"The lease of {environment} is held by run {holder.run} ({holder.operation}) by {holder.runner}, not by run "
-        f"{run}. It was not broken.",
-        Sentence("wait for that run to finish, or check it with ", command("lease show", environment)),
-        environment=environment,
-    )
-
-
-def _mark_broken(holder: Lease, stored: Lease | None, new_break: Break) -> Lease:
-    """Return the holder's lease marked as broken. It keeps other runs' breaks from `stored`, the fetched lease."""
-    earlier = tuple(previous for previous in breaks_of(stored) if previous.run != new_break.run)
-    return replace(successor(holder, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
 
 
 def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:

@@ -1,11 +1,11 @@
-"""Keep a run's results through an outage of the remote or a full disk.
+"""Retry a run's pushes and fetches through an outage of the remote or a full disk.
 
-Suppose that a run has deployed `db`, but cannot push the checkpoint. `Outage` retries the push for ten minutes. The run
-also encodes its run ref as a `SavedRun`, and `SavedRuns` stores that twice: on a ref in the clone, and in a file that
-works in any clone. The returned `SavedCopy` lists the locations.
+Suppose that a run has deployed `db`, but cannot push the checkpoint. `Outage.retry` repeats the push, with growing
+pauses, until it succeeds, its timeout ends or the run is cancelled. It retries these failures:
 
-If a retry succeeds, the copies are discarded. Otherwise the clone's next run loads them, or a person passes the file to
-`nyl recover --from-file`.
+    the remote is unreachable, or the disk is full    always
+    a push gets no response (`PushUnanswered`)        always
+    the remote rejects a push                         only with `retry_rejections`
 """
 
 import errno
@@ -55,22 +55,24 @@ class Outage:
         """Record that a push succeeded."""
         self.error = None
 
-    def retry(self, step: Callable[[], _T], *, rejections: bool = False, idle: Callable[[], None] | None = None) -> _T:
+    def retry(
+        self, step: Callable[[], _T], *, retry_rejections: bool = False, while_waiting: Callable[[], None] | None = None
+    ) -> _T:
         """Return the result of `step`, and retry it after transient errors.
 
-        Raises the last error after the timeout or a cancellation. `idle` is called repeatedly between attempts.
+        Raises the last error after the timeout or a cancellation. Calls `while_waiting` repeatedly between attempts.
 
-        If `rejections` is true, a push that the remote rejects is retried too. Git hosts report some internal errors
-        that way, and Git does not distinguish them from a rejection by a rule, such as branch protection.
+        Git hosts report some internal errors as a rejected push, which Git does not distinguish from a rejection by a
+        rule, such as branch protection. Pass `retry_rejections` to retry both.
         """
         clock = self._access.clock
-        for attempt in attempts(partial(self._pause, idle), limit=None, backoff=_BACKOFF):
+        for attempt in attempts(partial(self._pause, while_waiting), limit=None, backoff=_BACKOFF):
             if attempt > 1 and self._cancelled():
                 break
             try:
                 return raising_disk_errors(step)
             except NylError as error:
-                if not self._is_transient(error, retry_rejections=rejections):
+                if not self._is_transient(error, retry_rejections=retry_rejections):
                     raise
                 if self.error is None:
                     self._deadline = clock.monotonic() + self._timeout
@@ -89,18 +91,18 @@ class Outage:
             return True
         return retry_rejections and code is Code.PUSH_REFUSED
 
-    def _pause(self, idle: Callable[[], None] | None, seconds: float) -> None:
+    def _pause(self, while_waiting: Callable[[], None] | None, seconds: float) -> None:
         assert self.error is not None
-        left = self._deadline - self._access.clock.monotonic()
+        seconds_left = self._deadline - self._access.clock.monotonic()
         reason = self.error.diagnostic.message.partition("\n")[0]
-        self._access.on_wait(f"could not record the run; retrying for another {max(left, 0):.0f} s: {reason}")
+        self._access.on_wait(f"could not record the run; retrying for another {max(seconds_left, 0):.0f} s: {reason}")
 
-        def call_idle_and_check_cancelled() -> bool:
-            if idle is not None:
-                idle()
+        def work_and_check_cancelled() -> bool:
+            if while_waiting is not None:
+                while_waiting()
             return self._cancelled()
 
-        pause(self._access.clock, min(seconds, left), call_idle_and_check_cancelled)
+        pause(self._access.clock, min(seconds, seconds_left), work_and_check_cancelled)
 
 
 def check_refusals(access: StateAccess, refusals: int, result: PushResult) -> None:

@@ -1,4 +1,16 @@
-"""Save a run's results locally."""
+"""Save a run's results on this machine while they cannot be pushed.
+
+Suppose that a run has deployed `db`, and the remote is down. The run encodes its run ref's contents as a `SavedRun`.
+`SavedRuns.save` writes that to every place that has room, and returns a `SavedCopy` that lists them:
+
+    refs/nyl-saved/ENVIRONMENT/RUN                           a ref in the clone
+    .git/nyl/saved-runs/ENVIRONMENT/ENVIRONMENT-RUN.json     a file that works in any clone
+    $RUNNER_TEMP/nyl-saved-runs/ENVIRONMENT-RUN.json         in GitHub Actions, a file that the job uploads
+    a temporary directory                                    only if no other file could be written
+
+If a later push succeeds, the run calls `discard`. Otherwise the clone's next run calls `load`, or a person passes the
+file to `nyl recover --from-file`.
+"""
 
 import json
 import os
@@ -49,7 +61,7 @@ class SavedRun(Struct, frozen=True):
             "stateInitializedAt": self.state_initialized_at.iso(),
             "local": self.is_local,
             "run": to_plain(run.record),
-            "desired": {unit: to_plain(document) for unit, document in run.desired.items()},
+            "desired": {unit: to_plain(desired) for unit, desired in run.desired.items()},
             "checkpoints": {unit: to_plain(checkpoint) for unit, checkpoint in run.checkpoints.items()},
             "artifacts": {unit: checkpoint.artifacts for unit, checkpoint in run.checkpoints.items()},
         }
@@ -64,7 +76,7 @@ class SavedRun(Struct, frozen=True):
                 raise ValueError(document["kind"])
             spec = document["spec"]
             if document["digest"] != digest_bytes(_json(spec)):
-                raise _unreadable(origin, "its checksum does not match, so it was modified")
+                raise _unreadable_error(origin, "its checksum does not match, so it was modified")
             record = from_plain(RunRecord, spec["run"])
             if not _RUN_ID.fullmatch(record.run):  # The ID becomes part of a ref name.
                 raise ValueError(record.run)
@@ -76,7 +88,7 @@ class SavedRun(Struct, frozen=True):
             run = RunRef(commit="", record=record, desired=desired, checkpoints=checkpoints)
             return cls(run, Instant.parse(spec["stateInitializedAt"]), bool(spec["local"]))
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError, Malformed):
-            raise _unreadable(origin, "it is incomplete, or is not a saved run of this nyl version") from None
+            raise _unreadable_error(origin, "it is incomplete, or is not a saved run of this nyl version") from None
 
     @classmethod
     def read(cls, path: Path) -> "SavedRun":
@@ -120,7 +132,7 @@ class SavedRuns:
         file_in_clone = paths[0]
         if previous:
             paths += previous.files
-        files = [path for path in dict.fromkeys(paths) if _write(path, content)]
+        files = [path for path in dict.fromkeys(paths) if _try_write(path, content)]
         in_clone = self._write_ref(run, content, committer) or file_in_clone in files
         if not files:  # the clone's disk is full, but another file system may have room
             files = [*_write_temporary(file_in_clone.name, content)]
@@ -131,19 +143,19 @@ class SavedRuns:
         # The directory also marks the refs: `save` creates it, and `discard` keeps it until the last ref is deleted.
         if not self._directory.is_dir():
             return []
-        found: dict[str, SavedRun] = {}
+        saved_by_run: dict[str, SavedRun] = {}
         for ref in list_refs(self._repository, self._ref("")):
             content = self._repository.checked("cat-file", "blob", f"{ref}:{_FILE_ON_REF}")
-            found[ref.rpartition("/")[2]] = SavedRun.decode(content, ref)
+            saved_by_run[ref.rpartition("/")[2]] = SavedRun.decode(content, ref)
         for path in sorted(self._directory.glob("*.json")):
             run = path.stem.removeprefix(f"{self._environment}-")
             try:
                 # Prefer the file to the ref. It needs less room than a commit, so a full disk never leaves it older.
-                found[run] = SavedRun.read(path)
+                saved_by_run[run] = SavedRun.read(path)
             except NylError:
-                if run not in found:
+                if run not in saved_by_run:
                     raise
-        return list(found.values())
+        return list(saved_by_run.values())
 
     def discard(self, run: str, files: tuple[Path, ...] = ()) -> None:
         """Delete the copies of a run, and any other `files`. A copy that remains is harmless."""
@@ -185,7 +197,7 @@ def _json(value: Any) -> bytes:
     return json.dumps(value, separators=(",", ":"), default=dict).encode()
 
 
-def _unreadable(origin: str, why: str) -> NylError:
+def _unreadable_error(origin: str, why: str) -> NylError:
     return NylError(
         Code.RECOVER_REFUSED,
         f"Cannot import {origin}: {why}.",
@@ -194,7 +206,7 @@ def _unreadable(origin: str, why: str) -> NylError:
     )
 
 
-def _write(path: Path, content: bytes) -> bool:
+def _try_write(path: Path, content: bytes) -> bool:
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(path, content)
@@ -209,7 +221,7 @@ def _write_temporary(name: str, content: bytes) -> Iterator[Path]:
         with suppress(OSError):
             descriptor, created = tempfile.mkstemp(prefix="nyl-saved-", suffix=f"-{name}", dir=directory)
             os.close(descriptor)
-            if _write(Path(created), content):
+            if _try_write(Path(created), content):
                 yield Path(created)
                 return
             Path(created).unlink()

@@ -466,7 +466,7 @@ class FormerUnit(Document, frozen=True):
 
     unit: UnitIdentity
     removed_at: str
-    """The source commit at which it left. This is a commit ID, not a time."""
+    """The ID of the source commit at which it left."""
     former_names: tuple[str, ...] = ()
     moved_to: str | None = None
     desired_commit: str | None = None

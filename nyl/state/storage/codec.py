@@ -125,11 +125,8 @@ def corrupt(origin: Origin, why: str) -> NylError:
     )
 
 
-def settled(codec: Codec[_T], document: _T, origin: Origin) -> _T:
-    """Return a document as other runs will read it, by encoding and decoding it without going through YAML.
-
-    The name is unrelated to a settled environment.
-    """
+def round_tripped(codec: Codec[_T], document: _T, origin: Origin) -> _T:
+    """Return a document as other runs will read it, by encoding and decoding it without going through YAML."""
     return decode(codec, json.loads(json.dumps(plain(codec, document), default=dict)), origin)
 
 

@@ -1,4 +1,16 @@
-"""The errors for lost state history."""
+"""Build the NYL-STATE-DIVERGED errors, for a state whose desired or observed branch has lost commits.
+
+Suppose that a person force-pushes the observed branch. The fix depends on what was lost, and must not lose more:
+
+    diverged             the branch was reset               push the lost commits again
+    history_forked       it was reset, and has new runs     accept the new history, and hold the affected units
+    history_replaced     it was rewritten with all runs     accept the new history
+    branches_deleted     it was deleted                     restore it, or start a new state
+    branches_disagree    it is behind the other branch      restore it, or reset the other one too
+
+`seen` is a ref's commit when this clone last saw it, and `fetched` its commit on the remote. Where several refs are
+involved, both are mappings by ref, and `fetched` omits the deleted refs.
+"""
 
 import shlex
 from collections.abc import Mapping
@@ -14,19 +26,36 @@ from nyl.state.storage.coordination import move_command
 
 
 def diverged(
-    refs: StateRefs, remote: RefStore, ref: str, seen: str, now: str | None, restore: str | None = None
+    refs: StateRefs, remote: RefStore, ref: str, seen: str, fetched: str | None, restore: str | None = None
 ) -> NylError:
-    """Return the error for a state ref that lost commits, or that was deleted if `now` is None.
+    """Return the error for a state ref that lost commits, or that was deleted if `fetched` is None.
 
     The fix restores only `ref`. To restore several refs instead, pass the result of `restore_commands` as `restore`.
     """
-    fate = f"is now at {now}, which does not contain that commit" if now else "has been deleted"
-    restore = restore or restore_commands(remote, {ref: seen}, {ref: now} if now else {})
+    fate = f"is now at {fetched}, which does not contain that commit" if fetched else "has been deleted"
+    restore = restore or restore_commands(remote, {ref: seen}, {ref: fetched} if fetched else {})
     return NylError(
         Code.STATE_DIVERGED,
         f"The state history of {refs.environment} was rewritten. This clone last saw {ref} at {seen}, but it {fate}.",
         f"restore the lost commits with {restore}; if the rewrite was intentional, accept it with "
         f"`{_accept_command(refs, remote)}`",
+        environment=refs.environment,
+    )
+
+
+def history_forked(refs: StateRefs, remote: RefStore, seen: Mapping[str, str], fetched: Mapping[str, str]) -> NylError:
+    """Return the error for state refs that lost runs, and have recorded new runs since.
+
+    The fix offers no force push, because restoring the old commits would erase the new runs.
+    """
+    current_tips = [fetched[ref] for ref in refs.state if ref in fetched]
+    lost_range = " ".join([*seen.values(), "--not", *current_tips])
+    return NylError(
+        Code.STATE_DIVERGED,
+        f"The state history of {refs.environment} was rewritten. It lacks runs that this clone has seen, but restoring "
+        "them would erase runs that it has recorded since.",
+        f"list the lost runs with `{_git(remote)} log {lost_range}`, accept the new history with "
+        f"`{_accept_command(refs, remote)}`, and hold any unit of those runs that must not run again",
         environment=refs.environment,
     )
 
@@ -44,31 +73,16 @@ def history_replaced(refs: StateRefs, remote: RefStore, seen: Mapping[str, str])
     )
 
 
-def history_forked(refs: StateRefs, remote: RefStore, seen: Mapping[str, str], now: Mapping[str, str]) -> NylError:
-    """Return the error for state refs that lost runs, and have recorded new runs since.
-
-    The fix offers no force push, because restoring the old commits would erase the new runs.
-    """
-    current_tips = [now[ref] for ref in refs.state if ref in now]
-    lost_range = " ".join([*seen.values(), "--not", *current_tips])
-    return NylError(
-        Code.STATE_DIVERGED,
-        f"The state history of {refs.environment} was rewritten. It lacks runs that this clone has seen, but restoring "
-        "them would erase runs that it has recorded since.",
-        f"list the lost runs with `{_git(remote)} log {lost_range}`, accept the new history with "
-        f"`{_accept_command(refs, remote)}`, and hold any unit of those runs that must not run again",
-        environment=refs.environment,
-    )
-
-
-def branches_deleted(refs: StateRefs, remote: RefStore, now: Mapping[str, str], known: Mapping[str, str]) -> NylError:
+def branches_deleted(
+    refs: StateRefs, remote: RefStore, fetched: Mapping[str, str], known: Mapping[str, str]
+) -> NylError:
     """Return the error for a state whose refs were deleted. `known` has any commits that can restore them, by ref."""
     environment = refs.environment
-    absent = [ref for ref in refs.state if ref not in now]
+    absent = [ref for ref in refs.state if ref not in fetched]
     last_seen = " and ".join(f"{ref} at {commit}" for ref, commit in known.items())
-    present = [ref for ref in refs.state if ref in now]
+    present = [ref for ref in refs.state if ref in fetched]
     evidence = f"this clone last saw {last_seen}" if known else f"{present[0]} still exists"
-    restore = f"restore it with {restore_commands(remote, known, now)}" if known else _restore_elsewhere(refs)
+    restore = f"restore it with {restore_commands(remote, known, fetched)}" if known else _restore_elsewhere(refs)
     remove = "".join(f"delete {ref} and " for ref in present)
     return NylError(
         Code.STATE_DIVERGED,
@@ -80,6 +94,31 @@ def branches_deleted(refs: StateRefs, remote: RefStore, now: Mapping[str, str], 
             command("state init", environment, fresh=True),
         ),
         environment=environment,
+    )
+
+
+def branches_disagree(
+    refs: StateRefs, remote: RefStore, disagreement: Disagreement, fetched: Mapping[str, str], known: str | None
+) -> NylError:
+    """Return the error for a state ref that is behind the other. `known` is a local commit that restores it."""
+    if known:
+        fix = f"restore it with {restore_commands(remote, {disagreement.behind: known}, fetched)}"
+    else:
+        fix = _restore_elsewhere(refs)
+    # Without the lost commits, the branches agree again if the other one is reset to its `matching` commit.
+    if disagreement.matching and not known:
+        fix = Sentence(
+            fix,
+            "; if no copy exists, discard the later commits on the other branch too with ",
+            restore_commands(remote, {disagreement.ahead: disagreement.matching}, fetched),
+            ", and hold any unit that must not run again",
+        )
+    return NylError(
+        Code.STATE_DIVERGED,
+        f"The state branches of {refs.environment} disagree: {disagreement.behind} has lost commits that "
+        f"{disagreement.ahead} refers to in run {disagreement.run}.",
+        fix,
+        environment=refs.environment,
     )
 
 
@@ -99,36 +138,11 @@ def started_over(refs: StateRefs, run: str) -> Diagnostic:
     )
 
 
-def branches_disagree(
-    refs: StateRefs, remote: RefStore, found: Disagreement, now: Mapping[str, str], known: str | None
-) -> NylError:
-    """Return the error for a state ref that is behind the other. `known` is a local commit that restores it."""
-    if known:
-        fix = f"restore it with {restore_commands(remote, {found.behind: known}, now)}"
-    else:
-        fix = _restore_elsewhere(refs)
-    # Without the lost commits, the branches agree again if the other one is reset too, to `found.matching`.
-    if found.matching and not known:
-        fix = Sentence(
-            fix,
-            "; if no copy exists, discard the later commits on the other branch too with ",
-            restore_commands(remote, {found.ahead: found.matching}, now),
-            ", and hold any unit that must not run again",
-        )
-    return NylError(
-        Code.STATE_DIVERGED,
-        f"The state branches of {refs.environment} disagree: {found.behind} has lost commits that {found.ahead} "
-        f"refers to in run {found.run}.",
-        fix,
-        environment=refs.environment,
-    )
-
-
-def restore_commands(remote: RefStore, commits: Mapping[str, str], now: Mapping[str, str]) -> str:
-    """Return the quoted commands that move refs from their positions in `now` to `commits`."""
+def restore_commands(remote: RefStore, commits: Mapping[str, str], fetched: Mapping[str, str]) -> str:
+    """Return the quoted commands that move refs from their positions in `fetched` to `commits`."""
     quoted = []
     for ref, commit in commits.items():
-        line = move_command(remote, ref, new=commit, old=now.get(ref))
+        line = move_command(remote, ref, new=commit, old=fetched.get(ref))
         # The push must run in the repository that has the commits.
         line = line.replace("git push", f"{_git(remote)} push", 1)
         quoted.append(f"`{line}`")

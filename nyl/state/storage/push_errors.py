@@ -1,4 +1,12 @@
-"""The errors for failed pushes."""
+"""Build the errors for a push of state that failed, with the likely cause and its fix.
+
+Suppose that a ruleset protects a state branch. `push_refused` quotes the remote, and adds the first likely cause:
+
+    Git's output shows a known cause     that cause, such as a required signature
+    the remote did not respond           the credentials are read-only
+    it rejected the lease or a run ref   the host accepts only branches, or a rule protects these *coordination refs*
+    it rejected a state branch           the branch is protected
+"""
 
 import shlex
 
@@ -9,26 +17,25 @@ from nyl.git.remote.push_output import explain_push_failure
 from nyl.git.updates import PushResult, RefStatus
 from nyl.state.model.paths import StateRefs
 
-# The causes and fixes of a rejected push, from which `_diagnose` chooses.
 _IF_PROTECTED = f"; if only deployment jobs may write the state, see {OUTAGE}#protected-state-branches instead"
 _OTHER_LOCATION = (
     "choose another state location in the Environment's `spec.state` (repositoryRef, desiredRef, observedRef or "
     "coordinationRefPrefix)"
 )
 _OTHER_REPOSITORY = "set the Environment's `spec.state.repositoryRef` to another repository"
-_NO_WRITE_ACCESS = (
+_NO_WRITE_ACCESS_CAUSE = (
     "The repository is readable, but pushes fail. The credentials are probably read-only, or the push URL is wrong."
 )
 _NO_WRITE_ACCESS_FIX = (
     "give this runner write access (`contents: write` in GitHub Actions, or a deploy key with write access), and "
     "check the push URL in `git remote -v` or the GitRepository's `spec.publishURL`"
 )
-_COORDINATION_RULE = "The Git host may accept only branches and tags, or a rule may protect these refs."
+_COORDINATION_CAUSE = "The Git host may accept only branches and tags, or a rule may protect these refs."
 _COORDINATION_FIX = (
     "allow this runner to create, update and delete {pattern} (`contents: write` in GitHub Actions), or set the "
     "Environment's `spec.state.coordinationRefPrefix` to refs/heads/nyl-run if the host accepts only branches"
 )
-_BRANCH_RULE = "Most likely a branch protection rule or ruleset covers it, or the token has no write permission."
+_BRANCH_CAUSE = "Most likely a branch protection rule or ruleset covers it, or the token has no write permission."
 _BRANCH_FIX = (
     "allow this runner to push to {ref} (a rule bypass, and `contents: write` in GitHub Actions), or set the "
     "Environment's `spec.state.desiredRef` and `spec.state.observedRef` to unprotected branches"
@@ -57,14 +64,13 @@ def _diagnose(refs: StateRefs, ref: str, result: PushResult) -> tuple[str, str]:
         # The problem is in this clone, so moving the state would not help.
         return cause.why, cause.fix
     if cause is not None:
-        affects_every_ref = cause.of_repository
-        alternative = _OTHER_REPOSITORY if affects_every_ref else _OTHER_LOCATION
+        alternative = _OTHER_REPOSITORY if cause.of_repository else _OTHER_LOCATION
         return cause.why, f"{cause.fix}, or {alternative}"
     if not result.answered:
-        return _NO_WRITE_ACCESS, _NO_WRITE_ACCESS_FIX + _IF_PROTECTED
-    if refs.is_coordination(ref):  # the lease or one of a run's refs, rather than a state branch
-        return _COORDINATION_RULE, _COORDINATION_FIX.format(pattern=refs.patterns_shown) + _IF_PROTECTED
-    return _BRANCH_RULE, _BRANCH_FIX.format(ref=ref) + _IF_PROTECTED
+        return _NO_WRITE_ACCESS_CAUSE, _NO_WRITE_ACCESS_FIX + _IF_PROTECTED
+    if refs.is_coordination(ref):
+        return _COORDINATION_CAUSE, _COORDINATION_FIX.format(pattern=refs.patterns_shown) + _IF_PROTECTED
+    return _BRANCH_CAUSE, _BRANCH_FIX.format(ref=ref) + _IF_PROTECTED
 
 
 def _rejected_ref(refs: StateRefs, result: PushResult) -> tuple[str, str]:

@@ -73,7 +73,7 @@ ROLES_OF = {
 }
 """The roles of the files to read from each side. Artifacts are left out, because `artifact` reads them on demand."""
 
-Trees = tuple[str | None, str | None]
+TreeIds = tuple[str | None, str | None]
 """The state directory's Git tree IDs on the desired and the observed side. Any change to the state changes one."""
 
 
@@ -87,7 +87,7 @@ class Section(Struct, Generic[_T], frozen=True):
 class CachedState(Struct, frozen=True):
     """All of an environment's documents in two trees. Empty if `trees` is None."""
 
-    trees: Trees | None = None
+    trees: TreeIds | None = None
     states: Section[model.StateRecord] = Section()
     environments: Section[model.EnvironmentRecord] = Section()
     desired: Section[model.DesiredUnit] = Section()
@@ -111,7 +111,7 @@ class StoredFile(Struct, frozen=True):
 
 
 Tree = Mapping[str, TreeEntry]
-"""One commit's files by path, whereas `Trees` has only IDs."""
+"""One commit's files by path."""
 Files = Mapping[FileRole, Mapping[str, StoredFile]]
 """A state's files by role and key."""
 
@@ -251,8 +251,7 @@ class DocumentReader:
             if id(document) in self._read_from_run_refs:
                 as_read[name] = document
             else:
-                # `codec.settled` encodes and decodes it without YAML. This is unrelated to a settled environment.
-                as_read[name] = codec.settled(kind, document, files[name].origin)
+                as_read[name] = codec.round_tripped(kind, document, files[name].origin)
         return Section({**before.blobs, **blobs}, {**before.documents, **as_read})
 
     def _cached_state(self) -> CachedState:
@@ -260,7 +259,7 @@ class DocumentReader:
             self._last_state = self._state_cache.recall()
         return self._last_state
 
-    def _read_and_cache(self, tree_ids: Trees, files: Files, known: CachedState) -> CachedState:
+    def _read_and_cache(self, tree_ids: TreeIds, files: Files, known: CachedState) -> CachedState:
         """Read and cache a state, parsing only the blobs that are not in `known`."""
         self._last_state = CachedState(
             tree_ids,
