@@ -5,7 +5,7 @@ from types import MappingProxyType
 
 from msgspec import Struct
 
-from nyl.engine.model.references import UnitGraph
+from nyl.engine.model.unit_graph import UnitGraph
 from nyl.report.terminal import one_line
 
 

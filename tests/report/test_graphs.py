@@ -1,4 +1,4 @@
-from nyl.engine.model.references import Edge, UnitGraph
+from nyl.engine.model.unit_graph import Edge, UnitGraph
 from nyl.report.graphs import dot_text, mermaid_text
 
 NODES = ("database", "migrate", "infra/network")

@@ -9,7 +9,8 @@ from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
-from nyl.engine.rules.pauses import APPROVE_JOB, RERUN_JOBS, SourcePosition
+from nyl.engine.rules.pause_messages import APPROVE_JOB, RERUN_JOBS
+from nyl.engine.rules.pauses import SourcePosition
 from nyl.engine.run.pauses import PauseChange
 from nyl.project.resources import EnvironmentSource
 from nyl.report.markdown.budget import MarkdownContext

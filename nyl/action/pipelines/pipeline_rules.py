@@ -16,7 +16,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from nyl.engine.model.references import reachable
+from nyl.engine.model.unit_graph import reachable
 from nyl.engine.rules.stages import environment_pipelines, listed_stage, unlisted_stage
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment

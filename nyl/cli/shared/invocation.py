@@ -39,7 +39,7 @@ from nyl.engine.model.events import Event, Listener, UnitOutput
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Facts, Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.approvals import ApproverLookup
+from nyl.engine.rules.approvers import ApproverLookup
 from nyl.report.documents import Target, json_text, report_document
 from nyl.report.listings import listing_text, plain_data
 from nyl.report.plain_progress import Arrangement, PlainProgress

@@ -12,7 +12,7 @@ from nyl.engine.model.results import EnvironmentReport, PromotionStatus, Report
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.positions import deployed_version
 from nyl.engine.rules.cautions import DeployedVersion
-from nyl.engine.rules.pauses import deploys_source, source_deployments
+from nyl.engine.rules.pause_messages import deploys_source, source_deployments
 
 
 class SafeAdvice(Struct):

@@ -34,7 +34,7 @@ from nyl.engine.prepare.secrets_files import check_recorded_secrets
 from nyl.engine.prepare.states import ledger_of, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import imported_state
-from nyl.engine.rules.holds import (
+from nyl.engine.rules.exec_repairs import (
     repair_of,
     require_repairable,
     same_configuration,

@@ -58,9 +58,10 @@ from nyl.engine.prepare.units import recovery_policy
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import imported_state
 from nyl.engine.rules.attempts import predates_clone_checkouts
-from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports, upstream_runs
-from nyl.engine.rules.conditions import failed_attestations
-from nyl.engine.rules.holds import effective_policy, repair_of
+from nyl.engine.rules.attestation_advice import failed_attestations
+from nyl.engine.rules.attestation_status import environment_attestation_reports, unit_attestation_reports
+from nyl.engine.rules.attestations import upstream_runs
+from nyl.engine.rules.exec_repairs import effective_policy, repair_of
 from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix
 from nyl.engine.rules.next_steps import redeploy_command
 from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_write, trailers

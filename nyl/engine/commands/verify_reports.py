@@ -30,7 +30,7 @@ from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import driver_results, merge_results, upstream_runs
 from nyl.engine.rules.drift import CLEAN, DRIFTED, drift_of, observation_of
 from nyl.engine.rules.next_steps import execution_step
-from nyl.engine.rules.pauses import pause_warning, resume_step
+from nyl.engine.rules.pause_messages import pause_warning, resume_step
 from nyl.project.resources import DriftRepair, Environment
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.attestations import AttestationResult, Attestations, Subject, declared_names, document_for

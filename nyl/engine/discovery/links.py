@@ -18,7 +18,7 @@ from msgspec import Struct
 from nyl.core.structs import replace
 from nyl.engine.discovery.terragrunt import TERRAGRUNT_STATE, TerragruntRoot
 from nyl.engine.discovery.units import ExistingUnit, ProposedUnit, Proposer, with_reviews
-from nyl.engine.model.references import cycle_of, dependency_order
+from nyl.engine.model.unit_graph import cycle_of, dependency_order
 from nyl.units.terraform.discovery import PROGRAMS
 from nyl.units.terraform.review import AdoptionProblem
 from nyl.units.terraform.root_module import RootModule

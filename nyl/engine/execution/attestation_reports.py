@@ -9,8 +9,8 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport, AttestationStatus, UnitReport
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.resolution.resolver import Resolution
-from nyl.engine.rules.attestations import declared_statuses
-from nyl.engine.rules.conditions import failed_attestations, outdated_attestations
+from nyl.engine.rules.attestation_advice import failed_attestations, outdated_attestations
+from nyl.engine.rules.attestation_status import declared_statuses
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
 

@@ -32,12 +32,12 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.step_files import StepFileComparison
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.resolver import Resolution
-from nyl.engine.rules.approvals import Approver
+from nyl.engine.rules.approvers import Approver
 from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.attestations import driver_results, merge_results
 from nyl.engine.rules.decision import Decision, DecisionStatus
-from nyl.engine.rules.execution_key import changed_inputs
-from nyl.engine.rules.holds import repair_of
+from nyl.engine.rules.exec_repairs import repair_of
+from nyl.engine.rules.input_changes import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 from nyl.git.worktree.snapshots import is_snapshot_ref
 from nyl.state.model.attestations import Subject

@@ -18,7 +18,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import CommandLine, Sentence, command, listed
 from nyl.core.text import enumerated
-from nyl.engine.model.references import reachable
+from nyl.engine.model.unit_graph import reachable
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun, recovery_policy
 from nyl.engine.rules.next_steps import import_step, with_rejected_state

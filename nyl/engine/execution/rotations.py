@@ -29,14 +29,15 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.engine.execution.rotation_warnings import PendingRotation, is_one_off
-from nyl.engine.model.references import reachable
+from nyl.engine.model.unit_graph import reachable
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.secrets_files import SecretsFile, recorded_keys
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.resolution.resolver import Resolution
-from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
+from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.deployment import failed_executions
+from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.kept_versions import keeping_version, kept_version
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.next_steps import RunOptions, with_run_options

@@ -11,8 +11,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 
 from nyl.core.structs import replace
-from nyl.engine.model.references import reachable
 from nyl.engine.model.results import AttestationStatus, Result, UnitReport
+from nyl.engine.model.unit_graph import reachable
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.rules.ledger import Ledger
 

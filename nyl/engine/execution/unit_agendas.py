@@ -45,8 +45,9 @@ from nyl.engine.prepare.units import CheckedUnit, is_terraform
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolution, Resolver
 from nyl.engine.rules.attempts import start_record, with_teardown_copy, without_start
-from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
-from nyl.engine.rules.holds import repair_of
+from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.exec_repairs import repair_of
+from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.permissions import Permission, allowed_change
 from nyl.engine.rules.readers import read_producers, with_state_changes

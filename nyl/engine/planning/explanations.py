@@ -8,7 +8,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import Explanation, UnitReport
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.resolver import Resolution
-from nyl.engine.rules.execution_key import changed_inputs
+from nyl.engine.rules.input_changes import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 
 OUTSIDE = Explanation(other=("the unit is no longer part of the environment and has no new inputs to compare",))

@@ -22,7 +22,8 @@ from nyl.core.diagnostics import NylError, Problems
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.declarations import Declaration, Lineage, find_lineage, policy_of, selected_declaration
+from nyl.engine.rules.declarations import policy_of
+from nyl.engine.rules.lineage import Declaration, Lineage, find_lineage, selected_declaration
 from nyl.git.commit_details import changed_blobs
 from nyl.git.deepening import commit_graph, deepening, lacks_parents
 from nyl.git.history import fetch_between, search_history

@@ -32,13 +32,13 @@ from nyl.engine.model.references import (
     Requirement,
     check_reference,
     check_requirement,
-    collect_cycles,
     read_promotion_references,
     read_references,
     read_requirements,
     unknown_producer_error,
     unreadable_producer_error,
 )
+from nyl.engine.model.unit_graph import collect_cycles
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import UNITS, Environment, PromotionPath
 from nyl.project.templating.units import Rendering, check_moved_from

@@ -23,7 +23,7 @@ from nyl.core.canonical import digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.text import did_you_mean, enumerated, suggest
-from nyl.engine.model.references import collect_cycles, cycle_of, cycles_of, dependency_order
+from nyl.engine.model.unit_graph import collect_cycles, cycle_of, cycles_of, dependency_order
 from nyl.engine.prepare.content import rooted
 from nyl.engine.prepare.units import (
     CheckedUnit,
@@ -40,7 +40,8 @@ from nyl.engine.prepare.units import (
     inputs_of,
     requires_directories,
 )
-from nyl.engine.rules.claims import Claimant, duplicate_errors
+from nyl.engine.rules.claim_conflicts import duplicate_errors
+from nyl.engine.rules.claims import Claimant
 from nyl.engine.rules.stages import matching_pipelines
 from nyl.git.repository import Repository, own_place
 from nyl.project.files.trees import WholeTree

@@ -47,7 +47,7 @@ from nyl.engine.previews.revival import (
     request_renamed_teardowns,
     revive,
 )
-from nyl.engine.rules.approvals import ApproverLookup
+from nyl.engine.rules.approvers import ApproverLookup
 from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.previews import DeployedScript, replaced_teardown_warning
 from nyl.engine.run.transaction import LeaseHook, Transaction

@@ -43,7 +43,7 @@ from nyl.engine.removal.teardowns import lifecycle_work
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.attempts import attempts_of, for_teardown, with_teardown_copy, without_attempts
-from nyl.engine.rules.claims import SEPARATE_PREVIEW
+from nyl.engine.rules.claim_conflicts import SEPARATE_PREVIEW
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.previews import adds_own_claim
 from nyl.engine.rules.teardown import Permissions

@@ -18,13 +18,8 @@ from msgspec import Struct
 from nyl.core.clock import Instant, format_duration
 from nyl.core.sentences import Sentence, listed
 from nyl.engine.promotion.states import Drift, SettledState, scope_label
-from nyl.engine.rules.attestations import (
-    document_reports,
-    driver_retest_commands,
-    may_verify,
-    pending_clause,
-    rerun_advice,
-)
+from nyl.engine.rules.attestation_advice import driver_retest_commands, pending_clause, rerun_advice
+from nyl.engine.rules.attestation_status import document_reports, may_verify
 from nyl.engine.rules.versions import FailedAttestation, Rejection, RolledBack, soak_periods
 from nyl.project.resources import EvidenceLevel
 from nyl.project.units import SCRIPT_KIND

@@ -27,7 +27,7 @@ from nyl.core.text import enumerated
 from nyl.engine.model.results import AttestationReport, Result
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.attestations import document_reports, environment_names
+from nyl.engine.rules.attestation_status import document_reports, environment_names
 from nyl.engine.rules.drift import DRIFTED
 from nyl.state.model import renaming
 from nyl.state.model.attestations import (

@@ -27,7 +27,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.structs import replace
-from nyl.engine.model.references import Dependent
+from nyl.engine.model.unit_graph import Dependent
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.recorded_names import RecordedNames
 from nyl.engine.prepare.states import States
@@ -39,7 +39,7 @@ from nyl.engine.rules.former_units import former_units
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_tombstone
 from nyl.engine.rules.retention import Retention, declares_retain
-from nyl.engine.rules.teardown import Needs
+from nyl.engine.rules.teardown_order import Needs
 from nyl.git.repository import is_own_url
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment

@@ -45,7 +45,8 @@ from nyl.engine.rules.lifecycle import (
     with_successor,
     without_teardown_condition,
 )
-from nyl.engine.rules.teardown import TeardownDecision, TeardownIntent, with_teardown_request
+from nyl.engine.rules.requested_teardowns import TeardownIntent, with_teardown_request
+from nyl.engine.rules.teardown import TeardownDecision
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (

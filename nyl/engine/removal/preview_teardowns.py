@@ -29,7 +29,8 @@ from nyl.engine.prepare.previews import hidden_states
 from nyl.engine.prepare.recorded_units import RecordedUnit
 from nyl.engine.prepare.states import ReadState
 from nyl.engine.rules.attempts import attempts_of, for_teardown, may_exist, teardown_inputs
-from nyl.engine.rules.claims import Claimant, unreadable_error
+from nyl.engine.rules.claim_conflicts import unreadable_error
+from nyl.engine.rules.claims import Claimant
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.previews import (
     DeployedScript,

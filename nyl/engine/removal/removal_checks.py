@@ -42,18 +42,11 @@ from nyl.engine.removal.twins import surviving_twins
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.ancestry import kept_warning
 from nyl.engine.rules.attempts import may_exist
-from nyl.engine.rules.decision import forward_only_commit
-from nyl.engine.rules.declarations import (
-    Declaration,
-    Lineage,
-    RecordedKinds,
-    can_change_policy,
-    decide_policy,
-    policy_of,
-    spared_since,
-)
+from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, decide_policy, policy_of, spared_since
+from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_tombstone, mark_retained
+from nyl.engine.rules.lineage import Declaration, Lineage
 from nyl.git.history import is_known_ancestor, search_history
 from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.resources import Environment

@@ -33,15 +33,16 @@ from nyl.core.sentences import Clauses, Phrase, Sentence, clauses_of
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended, RunOutcome
 from nyl.engine.execution.unit_reports import condition_stop, finished_report, imported_report, with_stopped_plan
-from nyl.engine.model.references import are_local
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.model.unit_graph import are_local
 from nyl.engine.removal.leaving import Settlement, TeardownRecord, remaining_resources
 from nyl.engine.rules.approvals import approve_option
 from nyl.engine.rules.conditions import hold_stop
 from nyl.engine.rules.decision import is_uncertain
 from nyl.engine.rules.declarations import RecordedKinds, spared_since
-from nyl.engine.rules.holds import HeldDeclaration, effective_policy, held_detail, repair_of, with_pending
+from nyl.engine.rules.exec_repairs import effective_policy, repair_of
+from nyl.engine.rules.holds import HeldDeclaration, held_detail, with_pending
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_permitted, is_tombstone
 from nyl.engine.rules.teardown import (

@@ -12,10 +12,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.removal.removal_checks import check_decommission, current_commits
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.teardown import (
-    TeardownIntent,
-    unknown_units,
-)
+from nyl.engine.rules.requested_teardowns import TeardownIntent, unknown_units
 from nyl.project.resources import Environment
 from nyl.state.model.documents import (
     DeletionIntent,

@@ -23,8 +23,10 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.rules.ledger import Ledger, NamesInHistory, find_renames
-from nyl.engine.rules.takeover import has_later_receipt, sort_runs, take_over
+from nyl.engine.rules.dead_run_entries import has_later_receipt, sort_runs
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.renames import NamesInHistory, find_renames
+from nyl.engine.rules.takeover import take_over
 from nyl.git.config import Identity
 from nyl.git.updates import RefUpdate
 from nyl.state.model.coordination import LeaseState, RunRecord, RunState, is_foreign, predates

@@ -42,15 +42,9 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States, stored_artifact
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.attestations import (
-    Dependencies,
-    describe_unmet,
-    document_reports,
-    may_verify,
-    preview_retest,
-    unmet_remedy,
-    upstream_runs,
-)
+from nyl.engine.rules.attestation_advice import describe_unmet, preview_retest, unmet_remedy
+from nyl.engine.rules.attestation_status import document_reports, may_verify
+from nyl.engine.rules.attestations import Dependencies, upstream_runs
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.former_units import former_units
 from nyl.engine.rules.lifecycle import abandon_command, is_in_progress, is_permitted, without_teardown_condition

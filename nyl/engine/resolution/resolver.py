@@ -40,8 +40,9 @@ from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.core.yaml.scalars import exceeded_limit
-from nyl.engine.model.references import dependents_of, substitute
+from nyl.engine.model.references import substitute
 from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.model.unit_graph import dependents_of
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, declared_inputs, recovery_policy, unchanged_completion
 from nyl.engine.resolution.producers import (
@@ -54,38 +55,28 @@ from nyl.engine.resolution.producers import (
 )
 from nyl.engine.rules.attempts import attempts_of
 from nyl.engine.rules.decision import (
-    Candidate,
     Decision,
     DecisionStatus,
-    RunRules,
     blocked,
     decide,
     decide_blocked,
-    decide_kept,
     decide_rerun,
     decide_rotation,
     decide_unevaluated,
-    forward_only_commit,
     is_reverted_failure,
-    key_for_receipt,
-    lost_history_reason,
-    lost_history_warning,
     needs_retry,
-    permit,
-    permit_unevaluated,
 )
+from nyl.engine.rules.dependency_runs import with_dependency_runs, with_followed_runs
 from nyl.engine.rules.drift import drift_of
-from nyl.engine.rules.execution_key import (
-    as_last_executed,
-    with_dependency_keys,
-    with_dependency_runs,
-    with_followed_runs,
-)
-from nyl.engine.rules.holds import repair_of
+from nyl.engine.rules.equivalent_keys import as_last_executed, key_for_receipt
+from nyl.engine.rules.exec_repairs import repair_of
+from nyl.engine.rules.execution_key import with_dependency_keys
+from nyl.engine.rules.forward_only import decide_kept, forward_only_commit, lost_history_reason, lost_history_warning
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.retests import Retest, RetestMethod, outdating_dependency, retest_method
 from nyl.engine.rules.reviewed_plan import ReviewDecision
+from nyl.engine.rules.run_rules import Candidate, RunRules, permit, permit_unevaluated
 from nyl.project.units import UnitAddress
 from nyl.state.model.attestations import declared_names
 from nyl.state.model.documents import InputRecord, LifecycleState, ObservedUnit, Provenance, Receipt

@@ -12,10 +12,8 @@ The digest is compared later, when the unit's plan exists; see `permissions.py` 
 """
 
 from collections.abc import Mapping, Sequence
-from enum import StrEnum
-from typing import Protocol
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from nyl.core.canonical import is_digest
 from nyl.core.codes import Code
@@ -24,9 +22,7 @@ from nyl.core.sentences import Clauses, phrased
 from nyl.engine.model.requests import unit_option
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.rules.permissions import Consent, plan_differs
-from nyl.git.config import Identity
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
-from nyl.state.model.documents import Data
 
 COPIED_DIGESTS = "NYL_COPIED_DIGESTS"
 """The variable that lists the units, as `ENV/UNIT`, whose approved digest CI copied from a plan."""
@@ -61,96 +57,6 @@ class Approvals(Struct, frozen=True):
     def any(self) -> bool:
         """Whether any approval was given."""
         return self.everything or bool(self.digests)
-
-
-class ApproverIdentity(StrEnum):
-    """How the approver was identified."""
-
-    ASSERTED = "asserted"
-    """From the command line."""
-    LOCAL = "local"
-    """From the workstation's Git user."""
-    VERIFIED = "verified"
-    """From an `ApproverLookup`, such as the CI system's API."""
-    UNVERIFIED = "unverified"
-    """No reviewer of the CI run is known. `by` is whoever started a manual run on GitHub, and otherwise empty."""
-
-
-class ApproverQuery(Struct, frozen=True):
-    """One environment's approvals, as passed to a lookup."""
-
-    environment: str
-    units: tuple[str, ...]
-    """The units given with --approve, excluding those covered only by --approve-all."""
-    digests: Mapping[str, str | None]
-    """Unit -> the reviewed change's digest, if one was given."""
-
-
-class Approver(Struct, frozen=True):
-    """The people who approved. `source` is where they did so, such as a CI run or "local"."""
-
-    by: tuple[str, ...]
-    source: str
-    identity: ApproverIdentity
-    url: str | None = None
-    """The URL returned by the project's lookup."""
-    command: tuple[str, ...] = ()
-    """That lookup's program and arguments."""
-
-    def record(self, digest: str | None) -> Data:
-        """Return the audit record for receipts and transitions. An approval with a digest counts as reviewed."""
-        looked_up = {"url": self.url, "command": list(self.command)}
-        return {
-            "by": list(self.by),
-            "source": self.source,
-            "identity": self.identity.value,
-            "digest": digest,
-            "reviewed": digest is not None,
-            **{name: value for name, value in looked_up.items() if value},
-        }
-
-
-class ApproverLookup(Protocol):
-    """Identifies approvers."""
-
-    def __call__(self, question: ApproverQuery) -> Approver | None:
-        """Return the approvers, or None if unknown. Raises NYL-APPROVAL-INVALID to stop the invocation."""
-
-
-class ApproverSources(Struct, frozen=True):
-    """Identifies the approver from the command line, or else from the Git user or, in CI, from a lookup."""
-
-    user: Identity
-    """The Git user or --author."""
-    ci_run: str | None
-    """The CI run; None on a workstation."""
-    asserted_by: tuple[str, ...] = ()
-    """The names passed to --approved-by."""
-    asserted_source: str | None = None
-    lookups: tuple[ApproverLookup, ...] = field(default=())
-    """Tried in order, in CI only: the program in `approval.lookup` of nyl.toml, then the CI system's API."""
-
-    @property
-    def asks(self) -> bool:
-        """Whether calling this object will run a lookup, which may be slow."""
-        return bool(self.lookups) and self.ci_run is not None and not self._asserted
-
-    @property
-    def _asserted(self) -> bool:
-        return bool(self.asserted_by or self.asserted_source)
-
-    def __call__(self, question: ApproverQuery) -> Approver:
-        """Identify one environment's approvers. Lookup errors propagate."""
-        if self._asserted:
-            source = self.asserted_source or self.ci_run or "local"
-            return Approver(self.asserted_by, source, ApproverIdentity.ASSERTED)
-        if self.ci_run is None:
-            return Approver((str(self.user),), "local", ApproverIdentity.LOCAL)
-        for lookup in self.lookups:
-            approver = lookup(question)
-            if approver is not None:
-                return approver
-        return Approver((), self.ci_run, ApproverIdentity.UNVERIFIED)
 
 
 def approval_covers(subject: ApprovalSubject, approval: Consent | None) -> bool:

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from nyl.core.sentences import CommandLine, Phrase, Sentence, map_commands, parts_of
 from nyl.engine.rules.kept_versions import keeping_step
-from nyl.engine.rules.pauses import deploys_source, source_deployments, source_step
+from nyl.engine.rules.pause_messages import deploys_source, source_deployments, source_step
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit, SourceOverride
 from nyl.state.model.promotions import PromotionRecord

@@ -9,7 +9,7 @@ policy therefore comes from the unit's newest *declaration*, its YAML document i
 3. `RecordedKinds.leaving_effect` combines that policy with what the unit's driver can do.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import cast
 
 from msgspec import Struct, field
@@ -27,64 +27,6 @@ from nyl.units.driver import Capability, Driver, RecoveryPolicy, TearsDown
 from nyl.units.registry import INSTALL_DRIVER, missing_driver_message
 
 _FIELD = "deletionPolicy"
-
-
-class Declaration(Struct, frozen=True):
-    """A unit document in one commit, rendered for one environment. `policy` is None if it cannot be rendered."""
-
-    name: str
-    file: str
-    policy: DeletionPolicy | None
-    selected: bool = True
-    """Whether the environment selects the unit by its labels."""
-    labels: Mapping[str, str] = {}
-    moved_from: tuple[str, ...] = ()
-    templated: bool = False
-    """Whether the spec has template tags."""
-    enabled: bool = True
-
-
-class Lineage(Struct, frozen=True):
-    """The result of searching a commit's history for a unit."""
-
-    newest: Mapping[str, Declaration] = {}
-    """The last declaration on each merged branch, by commit."""
-    removals: tuple[tuple[str, str], ...] = ()
-    """Where the unit was removed: pairs of a commit of `newest` and its child, which does not declare the unit."""
-    roots: tuple[str, ...] = ()
-    """The commits without parents that the search reached without finding a declaration."""
-
-
-def find_lineage(
-    unit: str, graph: Mapping[str, Sequence[str]], declared: Callable[[str], Sequence[Declaration]]
-) -> Lineage:
-    """Search a history for a unit's newest declarations.
-
-    `graph` maps commits to their parents, children first. `declared` returns a commit's documents of the unit's kind.
-    It is called only for the commits since the environment last selected the unit, and their parents. For example:
-
-        A  declares `db`                      1. The search goes back from C, and stops here.
-        B  has `store` with `movedFrom: db`   2. It follows the unit forward again. This is the newest declaration.
-        C  deletes `store`                    3. The removal is the pair (B, C).
-    """
-    tip = next(iter(graph))
-    searched, last_selected = _search_back(unit, graph, declared)
-    roots = tuple(commit for commit in searched if commit not in last_selected and not graph[commit])
-    found = _follow_forward(unit, graph, declared, searched, last_selected)
-    if tip in found:
-        return Lineage(newest={tip: found[tip]}, roots=roots)
-
-    disappearances = _disappearances(tip, graph, searched, found)
-    newest = {parent: found[parent] for parent, _ in disappearances}
-    # Suppose that main removes `db`, and then merges an older branch that still has it. The merge lacks `db` too, but
-    # did not remove it. So prefer the commits whose first parent has the unit, and use the others if there are none.
-    from_first_parents = [(parent, child) for parent, child in disappearances if graph[child][0] == parent]
-    return Lineage(newest=newest, removals=tuple(from_first_parents or disappearances), roots=roots)
-
-
-def selected_declaration(unit: str, declarations: Iterable[Declaration]) -> Declaration | None:
-    """Return the declaration with the unit's name that the environment selects, even if it is disabled."""
-    return _safest(each for each in declarations if each.selected and each.name == unit)
 
 
 def decide_policy(
@@ -248,106 +190,3 @@ def spared_since(document: DesiredUnit) -> str | None:
     if not is_tombstone(document) or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return None
     return document.spared_since
-
-
-def _search_back(
-    unit: str, graph: Mapping[str, Sequence[str]], declared: Callable[[str], Sequence[Declaration]]
-) -> tuple[list[str], dict[str, Declaration]]:
-    """Go back from the tip until each branch reaches a commit at which the environment selects the unit.
-
-    Return the visited commits, children first, and the declarations at which the search stopped.
-    """
-    searched = list[str]()
-    found = dict[str, Declaration]()
-    open_branches = {next(iter(graph))}  # the next commit of each branch that has not reached a declaration yet
-    ancestors_of_found = set[str]()
-    for commit, parents in graph.items():
-        if not open_branches:
-            break
-        open_branches.discard(commit)
-        if commit in ancestors_of_found:
-            ancestors_of_found.update(parents)
-            continue
-        searched.append(commit)
-        if declaration := selected_declaration(unit, declared(commit)):
-            found[commit] = declaration
-            ancestors_of_found.update(parents)
-        else:
-            open_branches.update(parents)
-    return searched, found
-
-
-def _follow_forward(
-    unit: str,
-    graph: Mapping[str, Sequence[str]],
-    declared: Callable[[str], Sequence[Declaration]],
-    searched: Sequence[str],
-    last_selected: Mapping[str, Declaration],
-) -> dict[str, Declaration]:
-    """Add the unit's declarations in the later commits, in which it was renamed or the environment deselected it."""
-    found = dict(last_selected)
-    for commit in reversed(searched):
-        if commit in found or not declared(commit):
-            continue
-        parents = {parent: declared(parent) for parent in graph[commit]}
-        if continuation := _continuation(unit, declared(commit), parents, found):
-            found[commit] = continuation
-    return found
-
-
-def _continuation(
-    unit: str,
-    declarations: Sequence[Declaration],
-    parents: Mapping[str, Sequence[Declaration]],
-    found: Mapping[str, Declaration],
-) -> Declaration | None:
-    """Find a renamed or deselected unit among a commit's `declarations`, by comparing them with the parent commits.
-
-    `parents` has the documents of the commit's parents, and `found` the unit's declarations that are known so far.
-    """
-    previous = list[Declaration]()
-    other_units = list[Declaration]()
-    for parent, documents in parents.items():
-        # `_search_back` skips the ancestors of a declaration, so `found` can lack a parent that selects the unit.
-        own = found.get(parent) or selected_declaration(unit, documents)
-        if own is not None:
-            previous.append(own)
-        other_units += [each for each in documents if each != own]
-    matches = (new for new in declarations if any(_is_same_unit(new, old, other_units) for old in previous))
-    return _safest(matches)
-
-
-def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Declaration]) -> bool:
-    """Return whether `new` declares the same unit as `old`. `other_units` are the rest of the parents' documents."""
-    if new == old:
-        return True
-    if new.name != old.name:
-        # A rename counts if the environment selects the new name. Otherwise it counts only to keep a Retain policy.
-        return old.name in new.moved_from and (new.selected or new.policy is DeletionPolicy.RETAIN)
-    # dev and prod can each have a document named `db`. If dev's is deleted, prod's must not count as its continuation.
-    # `new` is taken for such a namesake if it has the namesake's labels or file.
-    namesakes = [other for other in other_units if other.name == new.name]
-    if any(other.labels == new.labels for other in namesakes):
-        return False
-    if any(other.file == new.file for other in namesakes):
-        # If the file contained both units, `new` could be either. It may then add Retain, but must not remove it.
-        return new.file == old.file and new.policy is not DeletionPolicy.TEARDOWN
-    return True
-
-
-def _disappearances(
-    tip: str, graph: Mapping[str, Sequence[str]], searched: Iterable[str], found: Mapping[str, Declaration]
-) -> list[tuple[str, str]]:
-    """Return the pairs (parent, child) nearest to the tip in which the parent has the unit and the child lacks it."""
-    reached = {tip}
-    edges = list[tuple[str, str]]()
-    for commit in searched:
-        if commit in reached and commit not in found:
-            reached.update(graph[commit])
-            edges += [(parent, commit) for parent in graph[commit] if parent in found]
-    return edges
-
-
-def _safest(declarations: Iterable[Declaration]) -> Declaration | None:
-    """Choose one declaration, preferring any policy to Teardown."""
-    return min(declarations, key=lambda each: each.policy is DeletionPolicy.TEARDOWN, default=None)

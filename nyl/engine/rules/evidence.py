@@ -10,7 +10,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from nyl.engine.rules.takeover import is_success, runs_needed
+from nyl.engine.rules.dead_run_entries import is_success
+from nyl.engine.rules.import_decisions import runs_needed
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Work
 from nyl.state.model.snapshot import RunRef, StateSnapshot

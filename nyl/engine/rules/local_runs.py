@@ -11,8 +11,9 @@ prints: which units to retry, and how to keep a commit that a local rollback *ch
 from collections.abc import Callable, Iterator, Mapping
 
 from nyl.core.structs import replace
+from nyl.engine.rules.dead_run_entries import DeadRunEntry, has_later_receipt, inherited_entries, sort_runs
 from nyl.engine.rules.holds import lift_hold
-from nyl.engine.rules.takeover import DeadRunEntry, contradicts, has_later_receipt, inherited_entries, sort_runs
+from nyl.engine.rules.import_decisions import contradicts
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Data, DesiredUnit, Hold, ObservedUnit, Work
 from nyl.state.model.renaming import with_stored_names

@@ -15,8 +15,9 @@ from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.decision import Decision
-from nyl.engine.rules.execution_key import outputs_run, rerun_dependencies
-from nyl.engine.rules.holds import repair_of
+from nyl.engine.rules.dependency_runs import outputs_run
+from nyl.engine.rules.exec_repairs import repair_of
+from nyl.engine.rules.execution_key import rerun_dependencies
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Receipt
 from nyl.units.outcomes import Succeeded

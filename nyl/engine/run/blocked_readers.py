@@ -10,7 +10,7 @@ from nyl.engine.model.results import Explanation, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolver import Resolution
-from nyl.engine.rules.execution_key import changed_inputs
+from nyl.engine.rules.input_changes import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 from nyl.project.units import UnitAddress
 

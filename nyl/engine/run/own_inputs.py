@@ -31,7 +31,7 @@ from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, cached_completions, completions
 from nyl.engine.rules.ancestry import UnitVersion
 from nyl.engine.rules.attempts import last_success
-from nyl.engine.rules.decision import key_for_receipt
+from nyl.engine.rules.equivalent_keys import key_for_receipt
 from nyl.engine.rules.execution_key import (
     dependency_keys,
     execution_key,

@@ -28,8 +28,8 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf
 from nyl.engine.resolution.dead_runs import importable_runs
+from nyl.engine.rules.dead_run_entries import sort_runs
 from nyl.engine.rules.execution_key import execution_key
-from nyl.engine.rules.takeover import sort_runs
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.state.model.snapshot import StateSnapshot

@@ -9,7 +9,7 @@ from nyl.action.setup.deployment_order import DeploymentOrder
 from nyl.action.setup.workflows import write_first_stages
 from nyl.action.stages.stage_rules import earlier_environments
 from nyl.core.structs import replace
-from nyl.engine.model.references import reachable
+from nyl.engine.model.unit_graph import reachable
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.workflow_check import github_files
 from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW, RECONCILE_WORKFLOW

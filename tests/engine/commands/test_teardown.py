@@ -16,7 +16,7 @@ from nyl.engine.model.requests import ApprovalChoice, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.prepare.states import States
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.teardown import TeardownIntent
+from nyl.engine.rules.requested_teardowns import TeardownIntent
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState, Work
 from nyl.units.commands.driver import CommandDriver

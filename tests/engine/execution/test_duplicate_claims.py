@@ -3,8 +3,9 @@
 from itertools import product
 from unittest.mock import patch
 
-from nyl.engine.rules import claims as rules
-from nyl.engine.rules.claims import Claimant, duplicate_errors, shared_resource
+from nyl.engine.rules import claim_conflicts
+from nyl.engine.rules.claim_conflicts import duplicate_errors
+from nyl.engine.rules.claims import Claimant, shared_resource
 
 
 def test_every_shared_resource_is_reported() -> None:
@@ -17,6 +18,6 @@ def test_every_shared_resource_is_reported() -> None:
 
 def test_unrelated_claims_are_not_compared() -> None:
     units = [Claimant("dev", f"u{number}", "OpenTofu", {f"s3://state/{number}": ""}) for number in range(100)]
-    with patch.object(rules, "shared_resource", wraps=shared_resource) as compare:
+    with patch.object(claim_conflicts, "shared_resource", wraps=shared_resource) as compare:
         assert not list(duplicate_errors(units))
     assert compare.call_count == 0

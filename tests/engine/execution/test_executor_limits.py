@@ -1,7 +1,8 @@
 """A driver that does not confirm its plan is limited through a separate plan and its digest."""
 
 from nyl.engine.execution.executor import apply_within
-from nyl.engine.rules.permissions import Ceiling, Permission
+from nyl.engine.rules.ceilings import Ceiling
+from nyl.engine.rules.permissions import Permission
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange, Succeeded
 from tests.units.building import Bench
 

@@ -5,7 +5,8 @@ import json
 from nyl.core.diagnostics import Diagnostic
 from nyl.engine.execution.approvals import find_approvers
 from nyl.engine.model.requests import ApprovalChoice
-from nyl.engine.rules.approvals import Approvals, Approver, ApproverIdentity
+from nyl.engine.rules.approvals import Approvals
+from nyl.engine.rules.approvers import Approver, ApproverIdentity
 from nyl.git.config import Identity
 from tests.engine.projects import workspace
 from tests.engine.rules.tables import table

@@ -11,7 +11,7 @@ from nyl.engine.model.results import LeavingEffect, Result, UnitReport, UnitStat
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.rules.conditions import condition_warning, hold_stop
 from nyl.engine.rules.decision import failure_stop
-from nyl.engine.rules.teardown import TeardownIntent, with_teardown_request
+from nyl.engine.rules.requested_teardowns import TeardownIntent, with_teardown_request
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.documents import LifecycleState, ObservedUnit, TeardownRequested
 from tests.engine.builders import (

@@ -9,17 +9,8 @@ from hypothesis import strategies as st
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.model.references import (
-    Reference,
-    check_reference,
-    cycle_of,
-    cycles_of,
-    dependency_order,
-    dependents_of,
-    find_references,
-    is_reference,
-    substitute,
-)
+from nyl.engine.model.references import Reference, check_reference, find_references, is_reference, substitute
+from nyl.engine.model.unit_graph import cycle_of, cycles_of, dependency_order, dependents_of
 from nyl.project.units import OutputDeclaration, UnitAddress
 from tests.engine.builders import artifact, output, unit
 

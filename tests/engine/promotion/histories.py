@@ -15,7 +15,7 @@ from nyl.engine.promotion.records import promotion_record, with_summaries
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledStates
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
-from nyl.engine.rules.attestations import settle
+from nyl.engine.rules.deployment import settle
 from nyl.engine.rules.versions import goes_back
 from nyl.project.resources import EvidenceLevel, PromotionPath
 from nyl.state.model import commit_message as trailer

@@ -25,7 +25,7 @@ from nyl.engine.removal.leaving import (
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.lifecycle import LifecycleChange
-from nyl.engine.rules.teardown import TeardownIntent
+from nyl.engine.rules.requested_teardowns import TeardownIntent
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import (
     Deletion,

@@ -5,18 +5,14 @@ import pytest
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationStatus
-from nyl.engine.rules.attestations import (
-    Dependencies,
-    UnitAttestations,
+from nyl.engine.rules.attestation_status import (
     attestations_data,
     declared_statuses,
     environment_attestation_reports,
-    merge_results,
-    needs_write,
-    settle,
     unit_attestation_reports,
-    upstream_runs,
 )
+from nyl.engine.rules.attestations import Dependencies, UnitAttestations, merge_results, upstream_runs
+from nyl.engine.rules.deployment import needs_write, settle
 from nyl.state.model.attestations import (
     ENVIRONMENT_SCOPE,
     Attestation,

@@ -3,21 +3,23 @@
 from nyl.core.codes import Code
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import start_record, without_start
-from nyl.engine.rules.claims import (
-    Claimant,
-    ClaimIndex,
+from nyl.engine.rules.claim_conflicts import (
     adoption_error,
-    continuity_error,
     duplicate_error,
     execution_error,
     is_new_to,
     preview_adoption_error,
-    recorded_owner,
-    script_claims,
-    shared_resource,
     successor_error,
     teardown_error,
     unproven_units,
+)
+from nyl.engine.rules.claim_continuity import continuity_error
+from nyl.engine.rules.claims import (
+    Claimant,
+    ClaimIndex,
+    recorded_owner,
+    script_claims,
+    shared_resource,
     without_dropped_claims,
 )
 from nyl.units.claims import ABSENT, with_serial

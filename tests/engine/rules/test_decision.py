@@ -11,11 +11,11 @@ from nyl.engine.rules.decision import (
     decide_rerun,
     decide_unevaluated,
     is_reverted_failure,
-    key_for_receipt,
     outdated_reason,
-    without_sensitive_values,
 )
-from nyl.engine.rules.execution_key import execution_key, with_dependency_runs
+from nyl.engine.rules.dependency_runs import with_dependency_runs
+from nyl.engine.rules.equivalent_keys import key_for_receipt, without_sensitive_values
+from nyl.engine.rules.execution_key import execution_key
 from nyl.report.reasons import reworded
 from nyl.state.model.documents import InputFile, InputRecord, ObservedUnit, Work
 from nyl.units.driver import RecoveryPolicy

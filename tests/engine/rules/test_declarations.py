@@ -5,16 +5,9 @@ import pytest
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.rules.declarations import (
-    Declaration,
-    RecordedKinds,
-    can_change_policy,
-    decide_policy,
-    find_lineage,
-    selected_declaration,
-    spared_since,
-)
+from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, decide_policy, spared_since
 from nyl.engine.rules.holds import apply_hold
+from nyl.engine.rules.lineage import Declaration, find_lineage, selected_declaration
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DeletionIntent, DeletionReason, LifecycleState
 from nyl.units.driver import RecoveryPolicy

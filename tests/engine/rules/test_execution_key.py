@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 
 import nyl
 from nyl.core.structs import replace
-from nyl.engine.rules.decision import key_for_receipt
-from nyl.engine.rules.execution_key import execution_key, rerun_reason, with_followed_runs
+from nyl.engine.rules.dependency_runs import rerun_reason, with_followed_runs
+from nyl.engine.rules.equivalent_keys import key_for_receipt
+from nyl.engine.rules.execution_key import execution_key
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputFile, InputRecord, SourceRecord
 from nyl.units.commands.driver import CommandDriver

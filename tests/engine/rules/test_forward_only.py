@@ -3,7 +3,8 @@
 from types import SimpleNamespace
 
 from nyl.core.structs import replace
-from nyl.engine.rules.decision import DecisionStatus, decide, decide_kept, forward_only_commit
+from nyl.engine.rules.decision import DecisionStatus, decide
+from nyl.engine.rules.forward_only import decide_kept, forward_only_commit
 from nyl.units.driver import RecoveryPolicy
 from tests.engine.builders import COMMAND, DESIRED, KEY, OTHER_KEY, S, desired, failed, observed, receipt, uncertain
 from tests.engine.rules.tables import table, with_spec

@@ -4,17 +4,10 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import has_attempt, last_success, producers_of, start_record
+from nyl.engine.rules.dead_run_entries import DeadRunCause, DeadRunEntry, inherited_entries
 from nyl.engine.rules.holds import apply_hold
-from nyl.engine.rules.takeover import (
-    DeadRunCause,
-    DeadRunEntry,
-    ImportDecision,
-    ImportOutcome,
-    decide_import,
-    inherited_entries,
-    runs_needed,
-    take_over,
-)
+from nyl.engine.rules.import_decisions import ImportDecision, ImportOutcome, decide_import, runs_needed
+from nyl.engine.rules.takeover import take_over
 from nyl.state.model.coordination import Break, Checkpoint, RunState
 from nyl.state.model.documents import Condition, LifecycleState, TeardownWait, Work
 from tests.engine.builders import (

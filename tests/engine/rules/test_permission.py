@@ -5,9 +5,11 @@ from typing import Any
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.rules.decision import Candidate, Decision, DecisionStatus, RunRules, permit
-from nyl.engine.rules.permissions import Ceiling, Consent, Permission
+from nyl.engine.rules.ceilings import Ceiling
+from nyl.engine.rules.decision import Decision, DecisionStatus
+from nyl.engine.rules.permissions import Consent, Permission
 from nyl.engine.rules.reviewed_plan import ReviewDecision
+from nyl.engine.rules.run_rules import Candidate, RunRules, permit
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from tests.engine.builders import KEY, OTHER_KEY

@@ -8,7 +8,7 @@ import nyl
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import start_record
 from nyl.engine.rules.decision import Decision, DecisionStatus
-from nyl.engine.rules.execution_key import outputs_run, rerun_reason, with_followed_runs
+from nyl.engine.rules.dependency_runs import outputs_run, rerun_reason, with_followed_runs
 from nyl.engine.rules.readers import is_recorded_state, with_state_changes
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputRecord, Repair

@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.rules.ledger import find_renames
+from nyl.engine.rules.renames import find_renames
 from nyl.state.model.documents import EnvironmentRecord, LifecycleState
 from tests.engine.builders import (
     EARLIER,

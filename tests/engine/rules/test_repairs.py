@@ -13,11 +13,10 @@ from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts, condition_checkpoint, receipt_checkpoint
 from nyl.engine.removal.leaving import teardown_checkpoint
 from nyl.engine.rules.approvals import ApprovalSubject, approval_covers
-from nyl.engine.rules.decision import Candidate, Decision, DecisionStatus, RunRules, permit, permit_unevaluated
-from nyl.engine.rules.holds import (
+from nyl.engine.rules.decision import Decision, DecisionStatus
+from nyl.engine.rules.exec_repairs import (
     describe_repair,
     effective_policy,
-    held_detail,
     repair_approval_reason,
     repair_of,
     require_repairable,
@@ -25,7 +24,9 @@ from nyl.engine.rules.holds import (
     stored_command,
     with_repair,
 )
+from nyl.engine.rules.holds import held_detail
 from nyl.engine.rules.permissions import Consent
+from nyl.engine.rules.run_rules import Candidate, RunRules, permit, permit_unevaluated
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import (

@@ -10,7 +10,8 @@ from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, LeavingEffect
 from nyl.engine.model.stops import Cause
-from nyl.engine.rules.permissions import Ceiling, Consent, LimitExceeded, Permission, allowed_change, check_change
+from nyl.engine.rules.ceilings import Ceiling
+from nyl.engine.rules.permissions import Consent, LimitExceeded, Permission, allowed_change, check_change
 from nyl.engine.rules.reviewed_plan import (
     ReviewDecision,
     ReviewedUnit,

@@ -7,7 +7,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import Sentence, parse_command
 from nyl.engine.model.results import Deployment, EnvironmentReport, Incident, Report, ReportKind
-from nyl.engine.rules.pauses import overtaken_error
+from nyl.engine.rules.pause_messages import overtaken_error
 from nyl.engine.rules.rollback_continuations import Continuation
 
 ROLLBACK = "nyl rollback -e prod --revision v1..v2 --yes"

@@ -8,14 +8,8 @@ from nyl.engine.model.stops import GrantedOptions
 from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.lifecycle import after_removal
 from nyl.engine.rules.next_steps import allowing_command
-from nyl.engine.rules.teardown import (
-    TeardownDecision,
-    TeardownIntent,
-    TeardownStatus,
-    owned_kinds,
-    rejected_teardowns,
-    with_teardown_request,
-)
+from nyl.engine.rules.requested_teardowns import TeardownIntent, owned_kinds, rejected_teardowns, with_teardown_request
+from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus
 from nyl.state.model.documents import (
     DeletionIntent,
     DeletionReason,

@@ -13,7 +13,7 @@ from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.resolver import Resolver
-from nyl.engine.rules.decision import RunRules
+from nyl.engine.rules.run_rules import RunRules
 from nyl.engine.rules.teardown import Permissions
 from nyl.engine.run.newer_tip import NewerTip, check_tip
 from nyl.engine.run.own_inputs import own_inputs

@@ -5,9 +5,9 @@ from typing import Any
 from nyl.core.clock import Instant
 from nyl.engine.execution.unit_reports import condition_warnings
 from nyl.engine.model.activity import Activity
-from nyl.engine.model.references import Edge, UnitGraph
 from nyl.engine.model.results import EnvironmentReport, PromotionStatus, Report, ReportKind, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.model.unit_graph import Edge, UnitGraph
 from tests.report.builders import section, unit
 
 NOW = Instant.parse("2026-03-02T09:30:00Z")

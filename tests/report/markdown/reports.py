@@ -6,7 +6,6 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.model.references import Edge, UnitGraph
 from nyl.engine.model.results import (
     Action,
     EnvironmentReport,
@@ -18,6 +17,7 @@ from nyl.engine.model.results import (
     ReportKind,
     UnitReport,
 )
+from nyl.engine.model.unit_graph import Edge, UnitGraph
 from nyl.units.outcomes import ResourceAction, ResourceChange
 from tests.report.builders import CHANGED, NEW, PLAN_APPROVAL, leaver
 

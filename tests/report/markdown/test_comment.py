@@ -10,7 +10,6 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import command
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
-from nyl.engine.model.references import Edge, UnitGraph
 from nyl.engine.model.results import (
     Action,
     EnvironmentReport,
@@ -27,6 +26,7 @@ from nyl.engine.model.results import (
     UnitState,
     ValueChange,
 )
+from nyl.engine.model.unit_graph import Edge, UnitGraph
 from nyl.engine.rules.approvals import MANUAL_APPROVAL
 from nyl.project.resources import Enforcement
 from nyl.report.markdown.budget import MarkdownContext

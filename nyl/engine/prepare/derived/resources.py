@@ -20,7 +20,7 @@ from functools import cache, partial
 from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.model.references import reachable
+from nyl.engine.model.unit_graph import reachable
 from nyl.engine.prepare.derived.directories import DirectoryEdges
 from nyl.engine.prepare.derived.edges import entry_for, environments_of, find_owners, named_producers, unlinked_warning
 from nyl.engine.prepare.derived.sources import AnalyzedSources

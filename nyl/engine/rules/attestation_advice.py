@@ -1,0 +1,129 @@
+"""Advise on a failed or pending attestation."""
+
+from collections.abc import Collection, Iterable, Iterator
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Phrase, Sentence, command, preview_command
+from nyl.engine.model.results import AttestationReport, AttestationStatus, UnitReport
+from nyl.project.units import UnitAddress
+
+
+def driver_retest_commands(
+    environment: str, unit: str, *, verifiable: bool = True, needs_approval: bool = False
+) -> str:
+    """Name the commands that make a unit's driver report its attestations again."""
+    reapply = command("reconcile", environment, unit=unit, reapply=True, reason="TEXT")
+    if needs_approval:
+        reapply = reapply.with_options(approve=unit)
+    if not verifiable:
+        return Sentence(reapply)
+    return Sentence(command("verify", environment), ", or ", reapply, " if only an execution reports it")
+
+
+def retest_step(environment: str, unit: str | None, report: AttestationReport) -> str:
+    """Name the command that records a new result for an attestation of a unit, or of the environment."""
+    if unit is None or report.external:
+        option = f" --unit {unit}" if unit else ""
+        return f"`nyl attest -e {environment}{option} --name {report.name} --result pass`"
+    if report.is_due:  # the next reconcile repeats the test anyway
+        return Sentence(command("reconcile", environment))
+    return driver_retest_commands(environment, unit, verifiable=report.verifiable, needs_approval=report.needs_approval)
+
+
+def preview_retest(preview: str, status: AttestationStatus) -> str:
+    """Return the advice for a preview whose driver's test is pending or has failed.
+
+    Rerunning the preview's job does not repeat the test. A pending test needs the settings that repeat it
+    automatically, and a failed one needs a corrected version.
+    """
+    if status is not AttestationStatus.FAIL:
+        return (
+            "to repeat the test whenever a dependency runs, give its unit `idempotent: true`, a `rerun: true` "
+            "dependency and no `approval`"
+        )
+    on_terminal = Sentence("commit a corrected version, then run ", preview_command("up", preview))
+    return Sentence(Phrase(on_terminal, in_workflow="push a corrected version"))
+
+
+def pending_clause(report: AttestationReport) -> str:
+    """Return the end of a sentence about a pending attestation."""
+    return f"is pending because {report.reason}" if report.outdated_by else "is pending"
+
+
+def rerun_advice(report: AttestationReport) -> str:
+    """Explain how to have an outdated test repeated automatically, or return "" if that advice does not apply."""
+    if not report.outdated_by or report.external or report.is_due:
+        return ""
+    return "a reconcile repeats the test of an `idempotent` unit that has a `rerun: true` dependency and no `approval`"
+
+
+def describe_unmet(report: AttestationReport, producer: UnitAddress) -> str:
+    """Describe a producer's attestation that a consumer requires and that has not passed."""
+    status = "failed" if report.status is AttestationStatus.FAIL else pending_clause(report)
+    return f"attestation {report.name} of {producer} {status}"
+
+
+def unmet_remedy(report: AttestationReport, producer: UnitAddress, environment: str) -> str:
+    """Return how to record a pass that a consumer in `environment` requires."""
+    repair = f"fix {producer} and " if report.status is AttestationStatus.FAIL else ""
+    retest = retest_step(producer.environment or environment, producer.unit, report)
+    return Sentence(f"{repair}record a pass with ", retest)
+
+
+def failed_attestations(
+    environment: str,
+    attestations: Iterable[AttestationReport],
+    units: Iterable[UnitReport],
+    verified: Collection[tuple[str, str]] = (),
+    *,
+    in_preview: bool = False,
+) -> Iterator[Diagnostic]:
+    """Yield a warning for each failed attestation of an environment (`attestations`) and of its `units`.
+
+    The `(unit, name)` pairs in `verified`, such as those that `nyl verify` just tested, are reported as errors instead.
+    """
+    reports_by_unit: list[tuple[str | None, Iterable[AttestationReport]]] = [(None, attestations)]
+    reports_by_unit += [(row.unit, row.attestations) for row in units]
+    for unit, reports in reports_by_unit:
+        for report in reports:
+            if report.status is not AttestationStatus.FAIL:
+                continue
+            subject = f"unit {unit}" if unit else f"environment {environment}"
+            yield Diagnostic(
+                Code.ATTESTATION_FAILED,
+                f"attestation {report.name} of {subject} failed" + (f": {report.reason}" if report.reason else ""),
+                _failed_attestation_fix(environment, unit, report, in_preview=in_preview),
+                Severity.ERROR if (unit, report.name) in verified else Severity.WARNING,
+                environment,
+                unit,
+            )
+
+
+def outdated_attestations(environment: str, unit: UnitReport, *, in_preview: bool = False) -> Iterator[Diagnostic]:
+    """Yield a warning for each of a unit's passes that stopped counting because a dependency ran after it."""
+    for report in unit.attestations:
+        if report.status is AttestationStatus.PENDING and report.outdated_by:
+            message = f"attestation {report.name} of unit {unit.unit} is pending because {report.reason}"
+            fix = _outdated_attestation_fix(environment, unit.unit, report, in_preview=in_preview)
+            yield Diagnostic(Code.ATTESTATION_PENDING, message, fix, Severity.WARNING, environment, unit.unit)
+
+
+def _outdated_attestation_fix(environment: str, unit: str, report: AttestationReport, *, in_preview: bool) -> str:
+    if in_preview and not (report.external or report.is_due):
+        return preview_retest(environment, report.status)
+    action = "test the unit again, then run " if report.external else "to repeat the test, run "
+    advice = rerun_advice(report)
+    return Sentence(action, retest_step(environment, unit, report), f"; {advice}" if advice else "")
+
+
+def _failed_attestation_fix(environment: str, unit: str | None, report: AttestationReport, *, in_preview: bool) -> str:
+    """Return the fix for a unit's attestation, or for the environment's if `unit` is None."""
+    retest = retest_step(environment, unit, report)
+    if unit is None or report.external:  # only `nyl attest` records these
+        return Sentence("deploy a corrected version, or fix the cause and run ", retest)
+    if report.is_due:  # the next reconcile repeats the test anyway
+        return Sentence("run ", retest, ", which repeats the test")
+    if in_preview:
+        return preview_retest(environment, report.status)
+    return Sentence("deploy a corrected version; to repeat the test without a change, run ", retest)

@@ -1,0 +1,118 @@
+"""Report the status of stored attestations."""
+
+from collections.abc import Collection, Iterable, Mapping
+
+from nyl.core.structs import replace
+from nyl.engine.model.results import AttestationReport, AttestationStatus
+from nyl.engine.rules.drift import observation_of
+from nyl.project import resources
+from nyl.project.units import SCRIPT_KIND
+from nyl.state.model.attestations import (
+    ENVIRONMENT_SCOPE,
+    Attestation,
+    AttestationResult,
+    Attestations,
+    Subject,
+    declared_names,
+    document_for,
+    receipt_subject,
+    receipts_digest,
+    results_for,
+)
+from nyl.state.model.documents import Data, EnvironmentRecord, ObservationType, ObservedUnit
+from nyl.state.model.snapshot import StateSnapshot
+
+
+def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
+    """Return the status of a stored unit's declared attestations, or else of those that its driver reported."""
+    desired = snapshot.desired.get(unit)
+    document = document_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
+    declared = declared_statuses(desired.spec, document, desired.unit.kind) if desired else ()
+    return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
+
+
+def declared_statuses(spec: Data, document: Attestations | None, kind: str = "") -> tuple[AttestationReport, ...]:
+    """Return the status of the attestations that a unit's spec declares, given the document for its receipt."""
+    names = declared_names(spec)
+    reports = document_reports(names, document, declared_names(spec, external=True)) if names else ()
+    return tuple(replace(report, verifiable=may_verify(kind, spec)) for report in reports)
+
+
+def may_verify(kind: str, spec: Data) -> bool:
+    """Return whether `nyl verify` may test a unit. A script needs a `verify` step; other kinds' drivers decide."""
+    return kind != SCRIPT_KIND or "verify" in spec
+
+
+def document_reports(
+    names: Iterable[str], document: Attestations | None, external: Collection[str] = ()
+) -> tuple[AttestationReport, ...]:
+    """Like `attestation_reports`, but for a stored document. An outdated pass names the dependency that ran later."""
+    results, outdated = (document.results, document.outdated) if document else ({}, {})
+    reports: list[AttestationReport] = []
+    for report in attestation_reports(names, results, external):
+        if report.status is AttestationStatus.PENDING and report.name in outdated:
+            dependency = outdated[report.name]
+            report = replace(report, reason=f"{dependency} ran after its pass", outdated_by=dependency)
+        reports.append(report)
+    return tuple(reports)
+
+
+def attestation_reports(
+    names: Iterable[str], results: Mapping[str, Attestation], external: Collection[str] = ()
+) -> tuple[AttestationReport, ...]:
+    """Return each name's result, or pending if it has none. The caller must have removed any outdated passes."""
+    return tuple(_report(name, results.get(name), external=name in external) for name in names)
+
+
+def undeclared_reports(latest: ObservedUnit | None, snapshot: StateSnapshot) -> tuple[AttestationReport, ...]:
+    """Return the results that a driver reported for a unit that declares none. They are for display only."""
+    observation = observation_of(ObservationType.ATTESTATIONS, latest, snapshot)
+    if observation is None:
+        return ()
+    return tuple(
+        AttestationReport(name, AttestationStatus(result), observation.at, "driver", "undeclared, so not evidence")
+        for name, result in observation.data.items()
+        if result in tuple(AttestationResult)
+    )
+
+
+def environment_attestation_reports(
+    snapshot: StateSnapshot, names: tuple[str, ...] | None = None
+) -> tuple[AttestationReport, ...]:
+    """Return the status of an environment's own attestations. `names` defaults to those that it declares."""
+    if names is None:
+        names = environment_names(snapshot.environment_record)
+    record = snapshot.environment_record
+    subject = None
+    if names and record and (receipts := receipts_digest(snapshot.observed, record.ownership)):
+        subject = Subject(receipts=receipts)
+    results = results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject)
+    return attestation_reports(names, results, external=names)
+
+
+def environment_names(record: EnvironmentRecord | None) -> tuple[str, ...]:
+    """Return the names of the attestations that the stored Environment declares."""
+    return resources.environment_attestations(record.document) if record else ()
+
+
+def attestations_data(reports: Iterable[AttestationReport]) -> dict[str, dict[str, str]]:
+    """Return attestations by name in their stored form, with `result: pending` for those without a result."""
+    data = {}
+    for report in reports:
+        at = report.at.iso() if report.at else ""
+        fields = {
+            "result": report.status.value,
+            "at": at,
+            "source": report.source,
+            "reason": report.reason,
+            "url": report.url,
+        }
+        data[report.name] = {key: value for key, value in fields.items() if value}
+    return data
+
+
+def _report(name: str, recorded: Attestation | None, *, external: bool) -> AttestationReport:
+    if recorded is None:
+        return AttestationReport(name, AttestationStatus.PENDING, external=external)
+    status = AttestationStatus(recorded.result)
+    return AttestationReport(name, status, recorded.at, recorded.source, recorded.reason, recorded.url, external)

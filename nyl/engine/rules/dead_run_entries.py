@@ -1,0 +1,167 @@
+"""Read what dead runs recorded about each unit."""
+
+from collections.abc import Iterable, Mapping
+from enum import Enum
+
+from msgspec import Struct
+
+from nyl.core.structs import replace
+from nyl.engine.rules.lifecycle import mark_pending
+from nyl.state.model.coordination import Break, Checkpoint, RunState
+from nyl.state.model.documents import (
+    Condition,
+    ConditionState,
+    Data,
+    DesiredUnit,
+    LifecycleState,
+    ObservedUnit,
+    TeardownWait,
+    Work,
+)
+from nyl.state.model.snapshot import RunRef
+
+
+class DeadRunCause(Enum):
+    """How a dead run ended. The value is part of an uncertain condition's reason."""
+
+    BROKEN = "when its lease was broken"
+    EXPIRED = "when its lease expired"
+    CANCELLED = "when it was cancelled"
+
+
+class DeadRunEntry(Struct, frozen=True):
+    """A dead run's record of one unit. If `checkpoint` is None, the unit was still executing."""
+
+    unit: str
+    run: str
+    ending: DeadRunCause
+    key: str
+    """The execution key that the run started the unit with."""
+    document: DesiredUnit | None = None
+    """The start record: the unit's desired document, as the run pushed it before it started the unit."""
+    checkpoint: Checkpoint | None = None
+    approval: Data | None = None
+    wait: TeardownWait | None = None
+    """The last recorded progress of a teardown that has started and continues in a later run."""
+    is_local: bool = False
+    """Whether the run used --local. It held no lease on the remote, so its order among the remote's runs is unknown."""
+    attempted_keys: frozenset[str] = frozenset()
+    """The execution keys of later --local attempts, which knew this result and failed before their first effect."""
+
+    @property
+    def work(self) -> Work:
+        """Whether the run was executing the unit or tearing it down."""
+        if self.checkpoint is not None:
+            return self.checkpoint.work
+        torn_down = self.document is not None and self.document.lifecycle is LifecycleState.DELETING
+        return Work.TEARDOWN if torn_down else Work.EXECUTION
+
+    @property
+    def is_receipt(self) -> bool:
+        """Whether the execution completed."""
+        return self.checkpoint is not None and is_success(self.checkpoint)
+
+    @property
+    def failure_before_effects(self) -> Condition | None:
+        """The recorded failure, if it came before the first effect, as when the plan failed."""
+        condition = self.checkpoint.observed.condition if self.checkpoint else None
+        return condition if condition is not None and condition.unstarted else None
+
+    @property
+    def waits_for_key(self) -> bool:
+        """Whether the import must wait for the unit's current key, which decides if this result still applies."""
+        if self.checkpoint is None or self.work is Work.TEARDOWN:
+            return False
+        condition = self.checkpoint.observed.condition
+        return condition is None or (condition.state is ConditionState.FAILED and condition.retryable)
+
+
+def inherited_entries(runs: Mapping[str, RunRef], breaks: Iterable[Break]) -> dict[str, tuple[DeadRunEntry, ...]]:
+    """Return the entries of dead runs by unit, newest first. The newest entry takes precedence."""
+    broken = {lease_break.run for lease_break in breaks}
+    entries: dict[str, tuple[DeadRunEntry, ...]] = {}
+    for run in sort_runs(runs):
+        ref = runs[run]
+        for unit in sorted(ref.checkpoints.keys() | ref.record.executing.keys()):
+            entry = _entry(unit, run, ref, is_broken=run in broken)
+            entries[unit] = _with_newer_entry(entries.get(unit, ()), entry)
+    return entries
+
+
+def sort_runs(runs: Mapping[str, RunRef]) -> list[str]:
+    """Sort runs oldest first, placing each after the runs that it took over from."""
+    # `after` lists the runs that a run took over from. Its length orders the runs without relying on any clock.
+    return sorted(runs, key=lambda run: (len(runs[run].record.after), run))
+
+
+def has_later_receipt(observed: ObservedUnit | None, run: str) -> bool:
+    """Return whether a unit was deployed after a --local run started."""
+    # No lease has ordered such a run, so this compares the run IDs, which sort by their runners' clocks.
+    return observed is not None and observed.receipt is not None and observed.receipt.run > run
+
+
+def reconciled_commits(runs: Mapping[str, RunRef]) -> list[str]:
+    """Return the source commits of the reconciles among these runs, oldest first."""
+    return [runs[run].record.source_commit for run in sort_runs(runs) if runs[run].record.operation == "reconcile"]
+
+
+def is_success(checkpoint: Checkpoint) -> bool:
+    """Return whether a checkpoint records a successful execution."""
+    observed = checkpoint.observed
+    return checkpoint.work is Work.EXECUTION and observed.receipt is not None and observed.condition is None
+
+
+def _with_newer_entry(entries: tuple[DeadRunEntry, ...], entry: DeadRunEntry) -> tuple[DeadRunEntry, ...]:
+    """Put `entry` first, unless it is a --local attempt that changed nothing and would hide an earlier entry.
+
+    Suppose that a person deploys a fix with --local, and a second local run fails on a typo. The fix is still live, so
+    its entry must decide whether the unit conflicts with the remote's state or commit. A run on the remote has already
+    made that comparison when it took over, so its failure does take precedence.
+    """
+    failure = entry.failure_before_effects
+    if failure is None or not entry.is_local or not entries:
+        return (entry, *entries)
+    previous, *earlier = entries
+    if previous.is_local and failure.work is Work.EXECUTION:
+        previous = replace(previous, attempted_keys=previous.attempted_keys | {failure.execution_key})
+    return (_with_repair_of(entry, previous), *earlier)
+
+
+def _with_repair_of(newer: DeadRunEntry, entry: DeadRunEntry) -> DeadRunEntry:
+    """Copy a newer entry's repair. After `nyl exec --local`, that entry has both the repair and the last failure."""
+    repair = newer.checkpoint.observed.repair if newer.checkpoint else None
+    if repair is None or entry.checkpoint is None:
+        return entry
+    observed = replace(entry.checkpoint.observed, repair=repair)
+    return replace(entry, checkpoint=replace(entry.checkpoint, observed=observed))
+
+
+def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry:
+    executing_key = ref.record.executing.get(unit)
+    document = ref.desired.get(unit)
+    checkpoint = ref.checkpoints.get(unit)
+    wait = None
+    if executing_key is not None and checkpoint is not None:
+        # The run had started the unit again. Of the earlier result, only a teardown's progress still counts.
+        wait = checkpoint.observed.teardown
+        checkpoint = None
+    if document is not None and checkpoint is not None and checkpoint.is_unstarted_teardown:
+        document = mark_pending(document)
+    return DeadRunEntry(
+        unit=unit,
+        run=run,
+        ending=_dead_run_cause(ref, is_broken=is_broken),
+        key=executing_key or (document.execution_key if document else ""),
+        document=document,
+        checkpoint=checkpoint,
+        approval=ref.record.approvals.get(unit),
+        wait=wait,
+        is_local=ref.record.local,
+    )
+
+
+def _dead_run_cause(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
+    if is_broken:
+        return DeadRunCause.BROKEN
+    # The cause is shown only for a unit that was still executing. If the run finished anyway, it counts as cancelled.
+    return DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED

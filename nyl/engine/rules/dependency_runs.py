@@ -1,0 +1,87 @@
+"""Run a consumer again after its producer has executed."""
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from nyl.core import structs
+from nyl.core.text import enumerated
+from nyl.engine.rules.execution_key import rerun_dependencies
+from nyl.project.units import UnitAddress
+from nyl.state.model.documents import InputRecord, Receipt
+
+_VERSIONS_WITHOUT_OUTPUT_TRACKING = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
+
+
+def with_dependency_runs(
+    inputs: InputRecord, spec: Mapping[str, Any], receipt_of: Callable[[UnitAddress], Receipt | None]
+) -> InputRecord:
+    """Add to the inputs the ID of the run that last executed each dependency with `rerun: true`.
+
+    After a drift repair, --reapply or a recreation, a dependency has the same key but a new run ID. Run IDs differ
+    between environments, so they stay out of the consumer's key.
+    """
+    runs = {str(address): run for address in rerun_dependencies(spec) if (run := followed_run(receipt_of(address)))}
+    return structs.replace(inputs, dependency_runs=runs) if runs else inputs
+
+
+def followed_run(receipt: Receipt | None) -> str | None:
+    """Return the run ID that `with_dependency_runs` records, or None if the dependency's receipt is missing or too old.
+
+    Earlier nyl versions recorded no `dependency_runs`. Counting their runs as new would rerun consumers on an upgrade.
+    """
+    return receipt.run if receipt and receipt.dependency_runs is not None else None
+
+
+def with_followed_runs(
+    inputs: InputRecord, key: str, receipt: Receipt | None, producers: Mapping[UnitAddress, Receipt]
+) -> InputRecord:
+    """Add to the inputs a run ID for each producer whose resources the unit reads, as with a Terraform remote state.
+
+    `key` and `receipt` belong to that consumer, called the *reader*. It runs again if its receipt lacks an added ID.
+    """
+    runs = {}
+    for address, producer in producers.items():
+        name = str(address)
+        run = _run_to_record(name, producer, receipt, key)
+        if run is not None:
+            runs[name] = run
+    return structs.replace(inputs, dependency_runs={**inputs.dependency_runs, **runs}) if runs else inputs
+
+
+def _run_to_record(producer_name: str, producer: Receipt, reader: Receipt | None, reader_key: str) -> str | None:
+    """Return the run ID to record for a producer. It is `outputs_run`, with two exceptions for older receipts."""
+    if reader is None or reader.execution_key != reader_key:  # The reader runs in any case.
+        return outputs_run(producer)
+    recorded_run = (reader.dependency_runs or {}).get(producer_name)
+    if recorded_run is None:
+        # The reader last ran before nyl knew of this producer. It runs again only if the producer has changed since.
+        return outputs_run(producer) if _missed_change(reader, producer) else None
+    if recorded_run == producer.run:
+        # nyl 0.5.0 records the producer's latest run instead of `outputs_run`. That reader is up to date too.
+        return producer.run
+    return outputs_run(producer)
+
+
+def outputs_run(receipt: Receipt) -> str:
+    """Return the run that may last have changed one of a producer's outputs or replaced one of its resources."""
+    return receipt.outputs_run or receipt.run
+
+
+def _missed_change(reader: Receipt, producer: Receipt) -> bool:
+    """Return whether the producer's outputs may have changed after the reader's last execution started."""
+    # These versions did not record whether an output changed. Assume that none did, so that an upgrade reruns nothing.
+    if producer.nyl_version in _VERSIONS_WITHOUT_OUTPUT_TRACKING:
+        return False
+    changed_at = producer.outputs_changed_at or producer.finished_at
+    return changed_at.ns > reader.started_at.ns
+
+
+def rerun_reason(inputs: InputRecord, receipt: Receipt | None) -> str:
+    """Name the dependencies with `rerun: true` that have executed since a receipt, or return ""."""
+    recorded = (receipt.dependency_runs or {}) if receipt else {}
+    # Compare run IDs, not names, so that renaming a dependency reruns nothing. Count the IDs, because one run can
+    # execute several dependencies.
+    new_runs = Counter(inputs.dependency_runs.values()) - Counter(recorded.values())
+    names = [name for name, run in inputs.dependency_runs.items() if run in new_runs and recorded.get(name) != run]
+    return f"{enumerated(names)} ran again" if names else ""

@@ -1,0 +1,151 @@
+"""Keep a receipt current after a harmless change of its key."""
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from itertools import combinations, islice
+from typing import Any
+
+from nyl.core import structs
+from nyl.core.structs import replace
+from nyl.engine.rules.attempts import last_success
+from nyl.engine.rules.execution_key import dependency_keys, execution_key, without_reruns
+from nyl.state.model.documents import (
+    DesiredUnit,
+    InputRecord,
+    ObservedUnit,
+    Receipt,
+)
+from nyl.units.driver import Driver, RecoveryPolicy
+
+_MAX_SUBSETS = 256
+"""Enough for every combination of eight sensitive outputs."""
+
+
+# Changes that keep a receipt current
+
+
+def key_for_receipt(
+    driver: Driver,
+    spec: Mapping[str, Any],
+    inputs: InputRecord,
+    receipt: Receipt | None,
+    recorded: DesiredUnit | None = None,
+) -> str:
+    """Return the execution key, or the receipt's key if only unused files or `sensitive` marks differ.
+
+    Marking an output as `sensitive` changes the key, and leaving the mark out of the hash would invalidate existing
+    receipts. Instead, this tries the keys that the spec may have had without some of its marks. A unit that is safe to
+    repeat just runs.
+    """
+    key = execution_key(driver, spec, inputs)
+    if receipt is None or receipt.execution_key == key:
+        return key
+    # Earlier releases hashed files that the unit does not use. An upgrade alone must not run it again.
+    if differs_only_in_unused_files(driver, spec, inputs, receipt, recorded):
+        return receipt.execution_key
+    if not _sensitive_outputs(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
+        return key
+    # Hiding a leaked value must not run a one-time script again.
+    for outputs in _outputs_before_marks(spec):
+        if execution_key(driver, {**spec, "outputs": outputs}, inputs) == receipt.execution_key:
+            return receipt.execution_key
+    return key
+
+
+def without_sensitive_values(
+    desired: Mapping[str, DesiredUnit | None], observed: Mapping[str, ObservedUnit | None]
+) -> dict[str, ObservedUnit]:
+    """Remove the values of the outputs that `desired` marks as sensitive, and return only the changed documents."""
+    cleaned = {}
+    for name, document in desired.items():
+        stored = observed.get(name)
+        sensitive = _sensitive_outputs(document.resolved_spec) if document else []
+        if stored is None or stored.receipt is None:
+            continue
+        if stored.receipt.outputs.keys() & sensitive:
+            outputs = {output: value for output, value in stored.receipt.outputs.items() if output not in sensitive}
+            cleaned[name] = replace(stored, receipt=replace(stored.receipt, outputs=outputs))
+    return cleaned
+
+
+def _sensitive_outputs(spec: Mapping[str, Any]) -> list[str]:
+    return sorted(name for name, declaration in spec.get("outputs", {}).items() if declaration.get("sensitive"))
+
+
+def _outputs_before_marks(spec: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield the output declarations with some of the `sensitive` marks omitted or false."""
+    outputs = spec["outputs"]
+    for names in islice(_subsets(_sensitive_outputs(spec)), _MAX_SUBSETS):
+        omitted = dict(outputs)
+        set_to_false = dict(outputs)
+        for name in names:
+            omitted[name] = {field: value for field, value in outputs[name].items() if field != "sensitive"}
+            set_to_false[name] = {**outputs[name], "sensitive": False}
+        yield omitted
+        yield set_to_false
+
+
+def _subsets(names: list[str]) -> Iterator[tuple[str, ...]]:
+    """Yield all the names first, and then each smaller selection, starting with single names."""
+    yield tuple(names)
+    for size in range(1, len(names)):
+        yield from combinations(names, size)
+
+
+def as_last_executed(
+    driver: Driver,
+    resolved_spec: Mapping[str, Any],
+    inputs: InputRecord,
+    recorded: DesiredUnit | None,
+    observed: ObservedUnit | None,
+    derived: Collection[Receipt],
+) -> Mapping[str, Any]:
+    """Return the spec without the reruns that a nyl upgrade has added, if that reproduces the receipt's key.
+
+    Suppose that the Terragrunt unit `app` has a `dependency` block for `db`. nyl derives a `dependsOn` entry with
+    `rerun: true` from it, and `derived` has the receipt of `db`. Earlier versions added no such entry, so they computed
+    another key. `app` read the outputs anyway, so its receipt stays valid until `db` runs again.
+
+    In any other case, the spec is returned unchanged.
+    """
+    receipt = observed.receipt if observed else None
+    last_deployed = last_success(recorded, observed) if recorded and derived else None
+    if last_deployed is None or receipt is None:
+        return resolved_spec
+    # Remove a rerun only if the deployed spec lacked it, and its producer had finished before the unit last started.
+    deployed_keys = set(dependency_keys(last_deployed.resolved_spec).values())
+    already_read = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
+    keys_added_by_upgrade = {producer.execution_key for producer in already_read} - deployed_keys
+    if not keys_added_by_upgrade:
+        return resolved_spec
+    earlier_spec = without_reruns(resolved_spec, keys_added_by_upgrade)
+    return earlier_spec if execution_key(driver, earlier_spec, inputs) == receipt.execution_key else resolved_spec
+
+
+def key_with_unused_files(
+    driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, was_hashed: Callable[[str], bool]
+) -> str:
+    """Return the key of an earlier nyl version, which also hashed the unused files whose paths `was_hashed` accepts."""
+    files = (structs.replace(file, unused=file.unused and not was_hashed(file.path)) for file in inputs.files)
+    return execution_key(driver, spec, structs.replace(inputs, files=tuple(files)))
+
+
+def differs_only_in_unused_files(
+    driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt, recorded: DesiredUnit | None
+) -> bool:
+    """Return whether a receipt matches these inputs, except that an earlier nyl version hashed unused files too."""
+    # If the unused files have not changed since, the old computation reproduces the receipt's key.
+    unused = {(file.source, file.path) for file in inputs.files if file.unused}
+    if unused and receipt.execution_key == key_with_unused_files(driver, spec, inputs, lambda _path: True):
+        return True
+
+    # Otherwise, hash the `recorded` document again without the unused files, and compare that with the present key.
+    # This requires that the document produced the receipt, and that the driver has not changed since.
+    if recorded is None or recorded.execution_key != receipt.execution_key:
+        return False
+    if receipt.behavior_version != driver.behavior_version or recorded.unit.kind != driver.kind:
+        return False
+    if not unused and not any(file.unused for file in recorded.inputs.files):
+        return False  # No file is or was unused, so the keys differ for another reason.
+    used_files = tuple(file for file in recorded.inputs.files if (file.source, file.path) not in unused)
+    recomputed_key = execution_key(driver, recorded.resolved_spec, structs.replace(recorded.inputs, files=used_files))
+    return recomputed_key == execution_key(driver, spec, inputs)

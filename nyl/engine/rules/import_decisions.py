@@ -1,0 +1,148 @@
+"""Decide what becomes of a dead run's result."""
+
+from collections.abc import Mapping
+from enum import Enum
+
+from msgspec import Struct
+
+from nyl.engine.rules.dead_run_entries import DeadRunEntry
+from nyl.engine.rules.decision import is_uncertain
+from nyl.engine.rules.lifecycle import is_permitted
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import (
+    ConditionState,
+    DesiredUnit,
+    ObservedUnit,
+    Work,
+)
+from nyl.state.model.snapshot import RunRef
+
+
+class ImportOutcome(Enum):
+    """The outcome of importing an entry."""
+
+    IMPORTED = "imported"
+    """Its receipt becomes the unit's."""
+    FAILED = "failed"
+    """Its failure becomes the unit's condition."""
+    UNCERTAIN = "uncertain"
+    """The unit's effects are unknown."""
+    TEARING_DOWN = "tearing-down"
+    """Its teardown continues."""
+    PENDING = "pending"
+    """Its teardown failed before it started."""
+    REMOVED = "removed"
+    """Its teardown is complete."""
+    DROPPED = "dropped"
+    """The unit runs again, or the state has a newer result."""
+    LATE = "late"
+    """It is kept as evidence. An operator can accept it if it is a receipt."""
+
+
+class ImportDecision(Struct, frozen=True):
+    """How to import an entry."""
+
+    fate: ImportOutcome
+    reason: str = ""
+    """Why the import makes the unit uncertain. It is empty otherwise, even if the run itself recorded `uncertain`."""
+    superseded: bool = False
+    """Whether the unit's inputs have changed since the result was recorded.
+
+    An entry is *outdated* for a different reason: the state has a newer change to the unit.
+    """
+
+
+def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit | None, newer: bool) -> ImportDecision:
+    """Decide how to import an entry.
+
+    `key` is the unit's current execution key, or None if the unit is blocked, held or deselected. `recorded` is the
+    unit's observed document in the state. `newer` is true if the state has a newer change, so the entry is outdated.
+    """
+    if newer:
+        return _decide_outdated(entry, recorded)
+    if entry.checkpoint is None and _is_unpermitted_deletion(entry.document):
+        return ImportDecision(ImportOutcome.DROPPED)  # the run only planned a teardown that it could not apply
+    # With a start record but no result, the tool may have done all, some or none of its work.
+    if entry.checkpoint is None:
+        return ImportDecision(ImportOutcome.UNCERTAIN, _interruption_reason(entry))
+    if entry.work is Work.TEARDOWN:
+        return _decide_teardown(entry.checkpoint)
+    return _decide_execution(entry, entry.checkpoint, key)
+
+
+def contradicts(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
+    """Return whether a result may have changed the resources, and differs from the one that is recorded."""
+    if checkpoint is None:
+        return True
+    if checkpoint.removed:
+        return observed is not None
+    condition = checkpoint.observed.condition
+    failed_before_effects = condition is not None and condition.unstarted
+    return checkpoint.effects and not failed_before_effects and observed != checkpoint.observed
+
+
+def runs_needed(runs: Mapping[str, RunRef], observed: Mapping[str, ObservedUnit | None]) -> frozenset[str]:
+    """Return the runs to keep as evidence because they recorded the outcome of an uncertain unit."""
+    return frozenset(
+        run
+        for run, ref in runs.items()
+        if any(_resolves_uncertainty(checkpoint, observed.get(unit)) for unit, checkpoint in ref.checkpoints.items())
+    )
+
+
+def _is_unpermitted_deletion(document: DesiredUnit | None) -> bool:
+    return document is not None and document.deletion is not None and not is_permitted(document)
+
+
+def _resolves_uncertainty(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
+    """Return whether a unit's execution or teardown is uncertain, and a checkpoint has a definite result for that."""
+    condition = observed.condition if observed else None
+    if checkpoint is None or not is_uncertain(observed) or is_uncertain(checkpoint.observed):
+        return False
+    return condition is not None and checkpoint.work is condition.work
+
+
+def _interruption_reason(entry: DeadRunEntry) -> str:
+    doing = "tearing it down" if entry.work is Work.TEARDOWN else "executing it"
+    return f"run {entry.run} was {doing} {entry.ending.value}"
+
+
+def _decide_outdated(entry: DeadRunEntry, observed: ObservedUnit | None) -> ImportDecision:
+    if _resolves_uncertainty(entry.checkpoint, observed):
+        return ImportDecision(ImportOutcome.LATE)
+    if entry.is_local and contradicts(entry.checkpoint, observed):
+        reason = f"it has a result from the local run {entry.run}, and another one from a run on the remote"
+        return ImportDecision(ImportOutcome.UNCERTAIN, reason)
+    return ImportDecision(ImportOutcome.DROPPED)
+
+
+def _decide_teardown(checkpoint: Checkpoint) -> ImportDecision:
+    condition = checkpoint.observed.condition
+    if checkpoint.removed:
+        return ImportDecision(ImportOutcome.REMOVED)
+    if checkpoint.is_unstarted_teardown:
+        return ImportDecision(ImportOutcome.PENDING)
+    if condition is None:
+        return ImportDecision(ImportOutcome.TEARING_DOWN)
+    return ImportDecision(ImportOutcome.FAILED if condition.state is ConditionState.FAILED else ImportOutcome.UNCERTAIN)
+
+
+def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | None) -> ImportDecision:
+    condition = checkpoint.observed.condition
+    receipt = checkpoint.observed.receipt
+    if condition is not None and condition.state is ConditionState.UNCERTAIN:
+        return ImportDecision(ImportOutcome.UNCERTAIN)
+    if condition is not None:
+        is_superseded = condition.retryable and key not in (None, condition.execution_key)
+        return ImportDecision(ImportOutcome.FAILED, superseded=is_superseded)
+    if receipt is None or key is None or key == receipt.execution_key:
+        return ImportDecision(ImportOutcome.IMPORTED)
+    # The person who deployed this result has already tried to replace it with the current inputs, so the unit may run.
+    if key in entry.attempted_keys:
+        return ImportDecision(ImportOutcome.IMPORTED)
+    # The unit's inputs have changed since. The receipt can be discarded only if the execution changed nothing.
+    if not checkpoint.effects:
+        return ImportDecision(ImportOutcome.DROPPED, superseded=True)
+    return ImportDecision(
+        ImportOutcome.UNCERTAIN, f"run {entry.run} executed it with inputs that have since changed", superseded=True
+    )

@@ -1,0 +1,140 @@
+"""Explain a pause, and how to end it."""
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import CommandLine, Phrase, Sentence, command, commands_of
+from nyl.core.structs import replace
+from nyl.engine.rules.next_steps import rollback_range
+from nyl.project.resources import Environment, EnvironmentSource
+from nyl.state.model.documents import Pause
+
+IS_PAUSED = Phrase(
+    "Current generated workflows will not deploy it without an approval or a new promotion. `nyl reconcile` still will."
+)
+"""What a pause means for an environment. A job's report rewords it if the repository's workflows ignore pauses."""
+APPROVE_JOB = Phrase("approve it as that job's summary explains")
+"""How to continue a stopped job. Its report rewords this if the repository has no workflow for approvals."""
+RERUN_JOBS = Phrase("choose `Re-run all jobs`")
+"""How to plan again in a workflow. The report of a rollback rewords this, because a rollback must be started again."""
+AFTER_PAUSE = "the environment was rolled back, so leave this until you deploy a fix or a revert"
+"""Replaces a fix that would deploy the broken version again; see `deferred`."""
+_APPROVAL_RESUMES = Phrase(
+    "", in_workflow="Approving this deployment ends the rollback, so approve it only if it includes a fix or a revert. "
+)
+
+
+class UnconfirmedPause(NylError):
+    """Stops a reconcile that would deploy `commit` during a `pause`, until the person at the terminal agrees."""
+
+    def __init__(self, environment: Environment, pause: Pause, commit: str) -> None:
+        name = environment.name
+        rollback = _describe_rollback(name, pause)
+        message = f"{rollback} This run made no changes there, because it would undo the rollback."
+        super().__init__(Code.ENVIRONMENT_PAUSED, message, resume_step(environment), environment=name)
+        self.pause = pause
+        self.commit = commit
+
+
+def pause_warning(environment: str, pause: Pause, fix: str, *, undoes_rollback: bool = False) -> Diagnostic:
+    """Build the warning of a paused environment. A plan that `undoes_rollback` first cautions its reviewer."""
+    caution = _APPROVAL_RESUMES if undoes_rollback else ""
+    message = Sentence(caution, _describe_rollback(environment, pause), " ", IS_PAUSED)
+    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment)
+
+
+def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
+    """Build the warning of a plan that would start a pause. A terminal then omits `pause_warning` from the result."""
+    message = (
+        f"This plan rolls {environment.name} back from {pause.removed_commit[:12]}. "
+        "Applying its changes pauses the deployments of up-to-date generated workflows, but not `nyl reconcile`."
+    )
+    fix = f"after the rollback, {source_step(environment.source)}"
+    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment.name)
+
+
+def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = None) -> Diagnostic:
+    """Build the warning of a run that ends a pause and deploys changes. Its fix says how to roll back again.
+
+    To offer `nyl rollback`, pass the commit that the run has deployed as `deployed`.
+    """
+    return Diagnostic(
+        Code.ENVIRONMENT_RESUMED,
+        f"{_describe_rollback(environment, pause)} This run ends the rollback, and automatic deployments resume.",
+        Sentence("if this commit is still broken, roll back again", _how_to_roll_back(environment, pause, deployed)),
+        Severity.WARNING,
+        environment,
+    )
+
+
+def _how_to_roll_back(environment: str, pause: Pause, deployed: str | None) -> Phrase:
+    """Return " with <command>": a reconcile in JSON, `nyl rollback` for people if possible, and "" in a workflow."""
+    # After --unit or a hotfix, neither command would restore what was deployed.
+    if pause.current_commit != pause.restored_commit:
+        return Phrase("", in_workflow="")
+    restored = pause.restored_commit[:12]
+    reconcile = command("reconcile", environment, source=restored, no_destroy=True)
+    if not deployed:
+        return Phrase(f" with {reconcile}", in_workflow="")
+    rollback = command("rollback", environment, revision=rollback_range(restored, deployed))
+    return Phrase(f" with {reconcile}", for_people=f" with {rollback}", in_workflow="")
+
+
+def paused_error(environment: Environment, pause: Pause) -> NylError:
+    """Build the error of a job that a pause stops."""
+    name = environment.name
+    message = f"{_describe_rollback(name, pause)} Automatic deployments are paused, so this run made no changes."
+    return NylError(Code.ENVIRONMENT_PAUSED, message, resume_step(environment), environment=name)
+
+
+def overtaken_error(environment: str, planned_against: str, deployed: str) -> NylError:
+    """Build the error of a run with --source that would replace a commit which was deployed after its plan."""
+    return NylError(
+        Code.SOURCE_SUPERSEDED,
+        f"{environment} was at commit {planned_against[:12]} when this run was planned, but {deployed[:12]} has been "
+        "deployed since. This run made no changes.",
+        Sentence("if you still want to replace that commit, ", RERUN_JOBS, " and review the new plan"),
+        environment=environment,
+    )
+
+
+def source_step(source: EnvironmentSource) -> str:
+    """Return the advice on replacing the broken version in an environment's source."""
+    if source.promotion_path:
+        return "promote a fix or a revert"
+    if source.commit:
+        return "pin a fix or a revert in `source.commit`"
+    return "merge a fix or a revert"
+
+
+def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
+    """Return how to end a pause. It lists no workflow inputs, because only the stopped job knows the digests."""
+    step = source_step(environment.source)
+    if environment.source.promotion_path:
+        return f"{step}, and deploy that promotion"
+    approval = Sentence("; if its job stops, ", APPROVE_JOB)
+    if is_plan:
+        approval = Sentence(approval, "; a required reviewer who approves this deployment also ends the rollback")
+    reconcile = command("reconcile", environment.name)
+    # Reports look for reconcile commands in a `Sentence`, and add the caution that they would undo the rollback. This
+    # reconcile follows the fix or revert and needs no caution, so the f-string hides it by turning it into plain text.
+    return Sentence(step, Phrase(f", then run {reconcile}", in_workflow=approval))
+
+
+def deferred(problem: Diagnostic, environment: str) -> Diagnostic:
+    """Replace a diagnostic's fix with `AFTER_PAUSE` if it advises a reconcile that would undo the rollback."""
+    return replace(problem, fix=AFTER_PAUSE) if source_deployments(problem.fix, environment) else problem
+
+
+def source_deployments(fix: str, environment: str) -> list[CommandLine]:
+    """Return the commands in a fix that deploy an environment's source."""
+    return [line for line in commands_of(fix) if deploys_source(line, environment)]
+
+
+def deploys_source(line: CommandLine, environment: str) -> bool:
+    """Return whether a command is a plain reconcile of an environment: one without --source."""
+    return line.name == "reconcile" and environment in line.environments and not line.has("source")
+
+
+def _describe_rollback(environment: str, pause: Pause) -> str:
+    commits = f"from {pause.removed_commit[:12]} to {pause.restored_commit[:12]}"
+    return f"{environment} was rolled back {commits} by {pause.by} at {pause.at.iso_seconds()}."

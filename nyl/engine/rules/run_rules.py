@@ -1,0 +1,236 @@
+"""Apply a run's options and approvals to a unit's decision."""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from nyl.core.sentences import Clauses, Phrase, Sentence
+from nyl.core.structs import replace
+from nyl.engine.model.stops import DRIFT, Cause, GrantedOptions, Stop
+from nyl.engine.rules.approvals import (
+    MANUAL_APPROVAL,
+    ApprovalSubject,
+    approval_covers,
+    approval_stop,
+    missing_approval,
+)
+from nyl.engine.rules.decision import Decision, DecisionStatus, _drifted
+from nyl.engine.rules.exec_repairs import repair_approval_reason
+from nyl.engine.rules.permissions import Consent, Permission
+from nyl.engine.rules.reviewed_plan import ReviewDecision
+from nyl.project.resources import DriftRepair
+from nyl.project.units import ApprovalPolicy
+from nyl.state.model.documents import (
+    Repair,
+)
+
+_CHANGED_WITH_EXEC = Phrase("its receipt predates a repair", "changed with `nyl exec` since its last run")
+
+
+class RunRules(Struct, frozen=True):
+    """The options and environment settings that control which units run."""
+
+    run: str | None = None
+    """The current run, whose receipts satisfy --reapply; None for read-only commands."""
+    drift_repair: DriftRepair = DriftRepair.CONVERGE
+    """The Environment's `driftRepair`. With `converge`, a reconcile repairs drift automatically."""
+    only: frozenset[str] | None = None
+    """The units selected with --unit in a run. A plan sets `planned` instead."""
+    reapplied: frozenset[str] = frozenset()
+    """The units that --reapply executes although they are current."""
+    reason: str = ""
+    """The --reason for --reapply."""
+    approved: Mapping[str, Consent] = {}
+    """The approvals from --approve, by unit."""
+    local: bool = False
+    """Whether this is a --local run, which requires approval for units that are unsafe to rerun."""
+    repairs: bool = True
+    """Whether drifted units may run. If false, drift is only reported, whatever `drift_repair` says."""
+    retries: bool = False
+    """Whether failed and uncertain units run again without `nyl recover`, as in a preview environment."""
+    retested: frozenset[str] | None = frozenset()
+    """The units that may repeat an outdated test, or None for all."""
+    planned: frozenset[str] | None = None
+    """The units selected with --unit in a plan."""
+
+    @property
+    def selected(self) -> frozenset[str] | None:
+        """The units that --unit selects for a run or a plan, or None for all."""
+        return self.planned if self.only is None else self.only
+
+    def may_retest(self, unit: str) -> bool:
+        """Return whether a unit may repeat an outdated test."""
+        return self.retested is None or unit in self.retested
+
+
+class Candidate(Struct, frozen=True):
+    """A unit's preliminary decision and the facts that `permit` needs."""
+
+    unit: str
+    key: str
+    decision: Decision
+    safe: bool
+    """Whether the unit is safe to repeat, which its driver reports as `RecoveryPolicy.CONVERGE`."""
+    drift: str | None
+    """A description of the unit's drift, if any."""
+    keyed: bool = False
+    """Whether the receipt has the current execution key, even if a later execution has failed or is uncertain."""
+    fresh: bool = False
+    """Whether this run wrote the receipt, which satisfies --reapply."""
+    policy: ApprovalPolicy | None = None
+    """The unit's `spec.approval`. It is unrelated to `RecoveryPolicy`, and to the policies that check plans."""
+    replanned: str | None = None
+    """The digest of the change planned in this run, if it differs from the approved one."""
+    repair: Repair | None = None
+    """The `nyl exec` repair since the last execution, if any."""
+    review: ReviewDecision = ReviewDecision()
+    """The effect of --plan, --no-destroy and similar options. They `stop` the unit, or `limit` what it may change."""
+    has_plan: bool = False
+    """Whether its driver reports change digests."""
+
+    @property
+    def current(self) -> bool:
+        """Whether the receipt is current."""
+        return self.decision.status is DecisionStatus.CURRENT
+
+
+# Whether this run may start that work
+
+
+def permit(candidate: Candidate, rules: RunRules) -> Decision:
+    """Apply drift repair, --reapply and approval rules to a decision.
+
+    For example, a current unit that has drifted becomes ready. If it is unsafe to rerun, it awaits approval instead.
+    """
+    decision = candidate.decision
+    if candidate.current:
+        reruns_without_approval = candidate.safe and candidate.policy is None and candidate.repair is None
+        permitted = _permit_current(candidate, rules)
+        return replace(permitted, unsafe=not reruns_without_approval, restores=permitted.drifted or permitted.forced)
+    if decision.status is not DecisionStatus.READY:
+        return decision
+    # An inspection changes nothing, so only the execution that may follow it needs the approval.
+    if decision.inspecting:
+        needs_approval = candidate.policy is not None or _approval_requirement(candidate, rules, decision) is not None
+        return replace(decision, unsafe=needs_approval)
+    return _permit_ready(candidate, rules)
+
+
+def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
+    """Require approval for a repaired unit whose execution key is unknown."""
+    if repair is None or decision.status is not DecisionStatus.READY:
+        return decision
+    stop = Stop(Cause.REPAIRED, repair_approval_reason(repair), GrantedOptions(approval=True, has_plan=True))
+    return _awaiting(decision, stop)
+
+
+def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
+    """Run a unit with a current receipt for --reapply, after `nyl exec`, or to repair its drift."""
+    is_drifted = candidate.drift is not None
+    # The unit is resolved again after its execution, and --reapply must not then run it a second time.
+    if candidate.unit in rules.reapplied and not candidate.fresh:
+        reason = f"forced with --reapply: {rules.reason}" if rules.reason else "forced with --reapply"
+        forced = Decision(DecisionStatus.READY, reason, drifted=is_drifted, forced=True)
+        return _apply_approval(candidate, rules, forced)
+    # After `nyl exec`, the receipt may no longer describe the resources.
+    if candidate.repair is not None:
+        repaired = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=is_drifted, repaired=True)
+        return _apply_approval(candidate, rules, repaired)
+    if is_drifted:
+        return _permit_drift_repair(candidate, rules)
+    return candidate.decision
+
+
+def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
+    """Check the approval of a unit that has to run, and decide whether its execution also undoes drift."""
+    decision = candidate.decision
+    has_drift = candidate.drift is not None
+    # The receipt has the current key, so the work is to retry a failed drift repair. That must not bypass its approval.
+    retries_drift_repair = has_drift and candidate.keyed
+    if retries_drift_repair:
+        decision = replace(decision, drifted=True)
+    repairs_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
+    if repairs_drift or candidate.unit in rules.reapplied:
+        decision = replace(decision, restores=True)
+    return _apply_approval(candidate, rules, decision)
+
+
+def _permit_drift_repair(candidate: Candidate, rules: RunRules) -> Decision:
+    """Run a current unit that has drifted, or report the drift if this run does not repair it."""
+    details = "" if candidate.drift == DRIFT.text else f": {candidate.drift}"
+    reason = Sentence(DRIFT, details)
+    repair_decision = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
+    needs_approval = repair_decision.stop is not None
+    reapply_options = _options_for_unit(candidate, GrantedOptions(approval=needs_approval), reapply=True)
+    # --unit excludes the repair. The receipt stays readable, so that the drift does not block a selected consumer.
+    if rules.only is not None and candidate.unit not in rules.only:
+        return _drifted(reason, reapply_options)
+    if rules.drift_repair is DriftRepair.MANUAL:
+        return _drifted(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), reapply_options)
+    if not rules.repairs:
+        return replace(repair_decision, status=DecisionStatus.DRIFTED)
+    return repair_decision
+
+
+def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
+    """Attach the unit's approval and permission to the decision, or make the unit await approval."""
+    subject = ApprovalSubject(
+        candidate.key,
+        policy=candidate.policy,
+        replanned=candidate.replanned,
+        repaired=candidate.repair is not None,
+    )
+    approval = rules.approved.get(candidate.unit)
+    decision = replace(decision, limit=candidate.review.limit)
+    stop = candidate.review.stop
+    if stop is None:
+        stop = missing_approval(subject, approval, need=_approval_requirement(candidate, rules, decision))
+    if stop is not None:
+        return _stopped(candidate, decision, stop)
+    if approval_covers(subject, approval):
+        return replace(decision, approval=approval)
+    # Only `when: destructive` lets a unit with a policy start unapproved. It stops if its plan would destroy something.
+    if candidate.policy is not None:
+        limit = replace(decision.limit or Permission(), destruction_needs_approval=True)
+        return replace(decision, limit=limit)
+    return decision
+
+
+def _approval_requirement(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:
+    """Return why the unit requires approval, if it does."""
+    # The execution could undo an operator's `nyl exec`. The approval must include the change digest.
+    if candidate.repair is not None:
+        return approval_stop(Cause.REPAIRED, repair_approval_reason(candidate.repair))
+    if candidate.policy is not None and not candidate.policy.destructive_only:
+        return MANUAL_APPROVAL
+    if candidate.safe:
+        return None
+    # Other clones cannot see a --local run, so CI could repeat the execution.
+    if rules.local and not candidate.current:
+        return approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
+    # The unit is unsafe to repeat. If its inputs are unchanged, as with --reapply or drift, running it could repeat a
+    # one-time script. `recovering` exempts an interrupted drift repair that `decide` has found safe to retry.
+    runs_only_for_drift = decision.drifted and not decision.recovering
+    if candidate.current or runs_only_for_drift:
+        return approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
+    return None
+
+
+def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
+    """Make a ready unit await approval, and record the options that would let it run."""
+    if stop.lifted_by is not None:
+        stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
+    # `drifted` lets consumers read a waiting unit's outputs. They must not do so after its drift repair has failed.
+    if not candidate.current:
+        decision = replace(decision, drifted=False)
+    return _awaiting(decision, stop)
+
+
+def _options_for_unit(candidate: Candidate, grant: GrantedOptions, *, reapply: bool) -> GrantedOptions:
+    """Complete the options that a message advises for a stopped unit, with --reapply and the digest to approve."""
+    return replace(grant, reapply=reapply, has_plan=grant.has_plan or candidate.has_plan, inputs=candidate.key)
+
+
+def _awaiting(decision: Decision, stop: Stop) -> Decision:
+    reason = Clauses(decision.reason, stop.text)
+    return replace(decision, status=DecisionStatus.AWAITING_APPROVAL, reason=reason, stop=stop)

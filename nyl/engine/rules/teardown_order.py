@@ -1,0 +1,116 @@
+"""Put consumers before their producers in a teardown."""
+
+from collections.abc import Iterable, Mapping, Sequence, Set
+
+from nyl.engine.model.unit_graph import cycle_of, dependents_of, reachable
+
+Needs = Mapping[str, frozenset[str]]
+"""Unit -> the units of its environment that it depends on."""
+
+
+def protecting_units(
+    needs: Mapping[str, Set[str]],
+    order: Iterable[str],
+    keeping: Set[str],
+    torn_down: Set[str],
+    foreign: Mapping[str, Sequence[str]] | None = None,
+) -> dict[str, tuple[str, ...]]:
+    """Map each unit that must stay in the state to the producers that it protects from a teardown.
+
+    Suppose that `nyl teardown --all` keeps the resources of `db`, which uses `net`. A released unit leaves no record of
+    its producers, so a repeated command would destroy `net`. The result is `{"db": ("net",)}`, and `db` stays recorded.
+
+    Here, `keeping` has `db`, and `torn_down` has `net`. `order` lists producers first, and `foreign` has each unit's
+    producers in other environments.
+    """
+    protects: dict[str, tuple[str, ...]] = {}
+    for unit in order:
+        producers = sorted(need for need in needs[unit] if need in torn_down or need in protects)
+        producers += (foreign or {}).get(unit, ())
+        if unit in keeping and producers:
+            protects[unit] = tuple(producers)
+    return protects
+
+
+class LeavingGraph:
+    """Tracks which leaving units wait for which while their deletions complete."""
+
+    def __init__(self, needs: Needs, leaving: Set[str]) -> None:
+        self.leaving = set(leaving)
+        self.consumers = dependents_of(needs)
+        # `waits_for` uses `needs` only to find cycles. If there are none, an empty mapping saves that search.
+        self._cyclic_needs = needs if cycle_of(needs) else {}
+        self._awaited: dict[str, set[str]] = {}  # unit -> the consumers that it waits for
+        self._waiters: dict[str, set[str]] = {}  # the inverse
+
+    def wait(self, unit: str) -> frozenset[str]:
+        """Record and return the leaving units that `unit` waits for."""
+        consumers = waits_for(unit, self._cyclic_needs, self.consumers, self.leaving)
+        self._awaited[unit] = set(consumers)
+        for consumer in consumers:
+            self._waiters.setdefault(consumer, set()).add(unit)
+        return consumers
+
+    def complete(self, unit: str, *, removed: bool) -> list[str]:
+        """Record that a unit was removed or retained, and return the units that waited only for it."""
+        self.leaving.discard(unit)
+        # A retained unit still connects its consumers to its producers.
+        if removed:
+            self.consumers[unit] = set()
+        waiters = sorted(self._waiters.pop(unit, ()))
+        for waiter in waiters:
+            self._awaited[waiter].discard(unit)
+        return [waiter for waiter in waiters if not self._awaited[waiter]]
+
+
+def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leaving: Set[str]) -> frozenset[str]:
+    """Return the leaving units that depend on `unit`, directly or through remaining units.
+
+    `consumers` is the inverse of `needs`. Changed dependencies can leave cycles in the records; units in a cycle do not
+    wait for each other.
+    """
+    found = set[str]()
+    seen = {unit}
+    pending = [unit]
+    while pending:
+        producer = pending.pop()
+        users = consumers.get(producer, frozenset[str]()) - seen
+        seen |= users
+        found |= users & leaving
+        pending += users - leaving
+    if not found:
+        return frozenset()
+    return frozenset(found - reachable(unit, lambda name: needs.get(name, ())))
+
+
+def teardown_order(needs: Needs) -> tuple[str, ...]:
+    """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
+    consumers = dependents_of(needs)
+    remaining = set(needs)
+    order = list[str]()
+    candidates = set(needs)
+    while remaining:
+        unused = sorted(name for name in candidates & remaining if not consumers[name])
+        if not unused:
+            unused = [min(remaining)]
+        order += unused
+        remaining.difference_update(unused)
+        # Only the producers of these units can have become unused.
+        candidates = {need for name in unused for need in needs[name]}
+        for name in unused:
+            for need in needs[name]:
+                consumers[need].remove(name)
+    return tuple(order)
+
+
+def needed_producers(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:
+    """Map each direct or indirect producer to the units that protect it.
+
+    `protects` maps each protecting unit to its direct producers, so `{"db": ("net",)}` becomes `{"net": ("db",)}`.
+    """
+    needed_by: dict[str, tuple[str, ...]] = {}
+    for unit, producers in sorted(protects.items()):
+        used = {each for producer in producers for each in reachable(producer, lambda name: needs.get(name, ()))}
+        for name in used:
+            needed_by[name] = (*needed_by.get(name, ()), unit)
+    return needed_by
