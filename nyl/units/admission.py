@@ -11,7 +11,7 @@ A tool inherits only a few variables, such as PATH, from the *runner* on which n
 1. `check_admission` checks these requests against the allow list in the Environment's `spec.admission`.
 2. `admit_unit` collects the values before the unit starts, and lists those that are missing.
 
-A driver can also read secrets itself, without a variable. Parameters named `keys` list those, from `secret_keys`.
+A driver can also read secrets itself, without a variable. `secret_keys` lists these `driver_keys`.
 
 On GitHub, jobs that only plan or verify may lack secrets that deployments receive. `missing_credentials`,
 `withheld_secrets` and `explain_withheld` account for these *withheld* variables.
@@ -109,29 +109,29 @@ def admit_unit(
     spec: Mapping[str, Any],
     environ: Mapping[str, str],
     provider: SecretsProvider | None,
-    keys: Collection[str] = (),
+    driver_keys: Collection[str] = (),
     recorded: ReceiptFacts | None = None,
     *,
     always_passed: Collection[str] = (),
 ) -> Admitted:
     """Collect the variables and secrets for a unit's resolved spec. Without a provider, `env.secrets` is skipped.
 
-    `environ` is the runner's environment, and `keys` are the secrets that the driver itself reads. Pass the unit's
-    receipt as `recorded` if the spec comes from nyl's state. `always_passed` are variables such as SSL_CERT_FILE.
+    `environ` is the runner's environment, of which the unit receives `always_passed`, such as SSL_CERT_FILE, without a
+    request. Pass the unit's receipt as `recorded` if the spec comes from nyl's state.
     """
     env = spec.get("env", {})
     allow_empty = env.get("allowEmptySecrets", ())
     if recorded is not None and recorded.allows_empty_secrets:
         # nyl 0.1.0 or earlier recorded the unit, when an empty secret did not need `env.allowEmptySecrets`.
-        allow_empty = (*env.get("secrets", {}).values(), *keys)
+        allow_empty = (*env.get("secrets", {}).values(), *driver_keys)
     return admit(
         env.get("passthrough", ()),
         {} if provider is None else env.get("secrets", {}),
         environ,
         provider or NoSecrets(),
-        keys,
+        driver_keys,
         optional=(*always_passed, *env.get("optional", ())),
-        assigned=env.get("values", {}),
+        values=env.get("values", {}),
         allow_empty=allow_empty,
         is_editable=recorded is None,
     )
@@ -142,43 +142,43 @@ def admit(
     secrets: Mapping[str, str],
     environ: Mapping[str, str],
     provider: SecretsProvider,
-    keys: Collection[str] = (),
+    driver_keys: Collection[str] = (),
     *,
     optional: Sequence[str] = (),
-    assigned: Mapping[str, Any] = MappingProxyType({}),
+    values: Mapping[str, Any] = MappingProxyType({}),
     allow_empty: Collection[str] = (),
     is_editable: bool = True,
 ) -> Admitted:
-    """Like `admit_unit`, with the fields of `spec.env` as arguments. `assigned` is `env.values`.
+    """Like `admit_unit`, with the fields of `spec.env` as arguments.
 
     `secrets` is `env.secrets`, which maps each variable's name to the key of its secret.
 
-    An assigned value overrides the runner's variable, and None unsets it. An empty secret is missing unless its key is
-    in `allow_empty`, because CI systems pass an undefined secret as an empty string.
+    An entry of `values` overrides the runner's variable, and None unsets it. An empty secret is missing unless its key
+    is in `allow_empty`, because CI systems pass an undefined secret as an empty string.
     """
     required = [entry for entry in passthrough if not _is_pattern(entry)]
-    unset = [name for name in required if name not in environ and name not in assigned]
+    unset = [name for name in required if name not in environ and name not in values]
     missing = [f"environment variable {name} is not set on the runner" for name in unset]
 
     passed = {
         name: environ[name] for entry in (*passthrough, *optional) for name in _selected_variables(entry, environ)
     }
-    merged = {**base_variables(environ), **passed, **assigned}
+    merged = {**base_variables(environ), **passed, **values}
     variables = {name: as_string(value) for name, value in merged.items() if value is not None}
     missing += [
         f"environment variable {name} contains a NUL character" for name, value in variables.items() if "\0" in value
     ]
 
-    values_by_key, problems = _read_secrets((*secrets.values(), *keys), provider)
+    values_by_key, problems = _read_secrets((*secrets.values(), *driver_keys), provider)
     variables_from_provider = {name: values_by_key[key] for name, key in secrets.items() if key in values_by_key}
     if not problems:
-        problems = _secret_problems(secrets, keys, values_by_key, allow_empty, provider, is_editable=is_editable)
+        problems = _secret_problems(secrets, driver_keys, values_by_key, allow_empty, provider, is_editable=is_editable)
 
     to_mask = {f"secret {key}": value for key, value in values_by_key.items()}
     to_mask |= {f"variable {name}": value for name, value in passed.items() if _is_credential(name, value)}
     return Admitted(
         variables={**variables, **variables_from_provider},
-        secrets={key: values_by_key[key] for key in keys if key in values_by_key},
+        secrets={key: values_by_key[key] for key in driver_keys if key in values_by_key},
         missing=(*missing, *problems),
         named_secrets=to_mask,
         is_editable=is_editable,
@@ -186,7 +186,7 @@ def admit(
 
 
 def missing_credentials(
-    spec: Mapping[str, Any], environ: Mapping[str, str], keys: Collection[str], *, has_env_secrets: bool
+    spec: Mapping[str, Any], environ: Mapping[str, str], driver_keys: Collection[str], *, has_env_secrets: bool
 ) -> tuple[str, ...]:
     """Return a message for each variable that a unit would lack, even if this job received the withheld ones.
 
@@ -198,7 +198,7 @@ def missing_credentials(
     environ = {**environ, **dict.fromkeys(withheld, "withheld")}
     if not has_env_secrets:
         return admit_unit(spec, environ, None).missing
-    return admit_unit(spec, environ, VariableSecrets(environ), keys).missing
+    return admit_unit(spec, environ, VariableSecrets(environ), driver_keys).missing
 
 
 def requested_variables(spec: Mapping[str, Any], names: Iterable[str]) -> tuple[str, ...]:
@@ -278,11 +278,11 @@ def as_string(value: Any) -> str:
 
 
 def check_admission(
-    unit: RenderedUnit, environment: str, admission: Admission, keys: Collection[str] = ()
+    unit: RenderedUnit, environment: str, admission: Admission, driver_keys: Collection[str] = ()
 ) -> NylError | None:
-    """Return an error if the Environment does not allow a unit's variables or secrets, or its driver's `keys`."""
+    """Return an error if the Environment does not allow a unit's variables or secrets, or its `driver_keys`."""
     env = {**unit.spec.get("env", {}), "passthrough": unit.passthrough, "secrets": unit.secrets}
-    denied = denied_requests({"env": env}, admission, keys)
+    denied = denied_requests({"env": env}, admission, driver_keys)
     if not denied:
         return None
     return NylError(
@@ -295,13 +295,13 @@ def check_admission(
     )
 
 
-def denied_requests(spec: Mapping[str, Any], admission: Admission, keys: Collection[str] = ()) -> list[str]:
-    """List the variables and secrets in a spec's `env`, and the secrets in `keys`, that `admission` does not allow."""
+def denied_requests(spec: Mapping[str, Any], admission: Admission, driver_keys: Collection[str] = ()) -> list[str]:
+    """List the variables and secrets in a spec's `env`, and the `driver_keys`, that `admission` does not allow."""
     env = spec.get("env", {})
     entries = (*env.get("passthrough", ()), *env.get("optional", ()))
     secrets = env.get("secrets", {}).values()
     denied = [f"variable {entry}" for entry in entries if not covers(admission.passthrough, entry)]
-    return denied + [f"secret {key}" for key in (*secrets, *keys) if not _matches_any(admission.secrets, key)]
+    return denied + [f"secret {key}" for key in (*secrets, *driver_keys) if not _matches_any(admission.secrets, key)]
 
 
 def _read_secrets(keys: Sequence[str], provider: SecretsProvider) -> tuple[Mapping[str, str], list[str]]:

@@ -87,26 +87,27 @@ class ParsedFile(Struct, frozen=True):
     """The errors in EnvironmentTemplates. They are kept separate, so that other environments still deploy."""
 
 
-def parse_file(data: bytes, file: str, groups: frozenset[str]) -> ParsedFile:
-    """Parse a file's resources in the given API groups. A file that mentions none need not be valid YAML."""
+def parse_file(data: bytes, file: str, api_versions: frozenset[str]) -> ParsedFile:
+    """Parse a file's resources in the given API versions. A file that mentions none need not be valid YAML."""
     if is_pointer(data):  # The content is in Git LFS. The marker `LFS_POINTER` records that it could not be read.
         return ParsedFile(FileRecord(foreign=(LFS_POINTER,)), {}, ())
-    if not _mentions_api_group(data, groups):
+    if not _mentions_api_version(data, api_versions):
         # `has_mistyped` finds a document that was meant for nyl, such as one with `apiVersion: gitop.nyl/v1`.
-        return ParsedFile(FileRecord(foreign=_foreign_versions(data), has_mistyped=has_mistyped(data, groups)), {}, ())
+        record = FileRecord(foreign=_foreign_versions(data), has_mistyped=has_mistyped(data, api_versions))
+        return ParsedFile(record, {}, ())
     try:
         text = decode(data, file)
     except NylError as error:
         return ParsedFile(FileRecord(), {}, (error,))
-    parser = _FileParser(file, groups)
+    parser = _FileParser(file, api_versions)
     for document in split_documents(text):
         parser.parse(document)
-    return parser.result(has_mistyped(data, groups))
+    return parser.result(has_mistyped(data, api_versions))
 
 
-def _mentions_api_group(data: bytes, groups: frozenset[str]) -> bool:
+def _mentions_api_version(data: bytes, api_versions: frozenset[str]) -> bool:
     plain = data.replace(b"\\/", b"/")  # JSON may escape slashes
-    markers = (*_BUILT_IN_SUFFIXES, *(group.encode() for group in groups - BUILT_IN_API_VERSIONS))
+    markers = (*_BUILT_IN_SUFFIXES, *(version.encode() for version in api_versions - BUILT_IN_API_VERSIONS))
     if any(marker in plain for marker in markers):
         return True
     # Recognize resources in UTF-16 and UTF-32 too, so that `decode` rejects the file instead of nyl ignoring it.
@@ -122,9 +123,9 @@ def _foreign_versions(data: bytes) -> tuple[str, ...]:
 
 
 class _FileParser:
-    def __init__(self, file: str, groups: frozenset[str]) -> None:
+    def __init__(self, file: str, api_versions: frozenset[str]) -> None:
         self._file = file
-        self._groups = groups
+        self._api_versions = api_versions
         self._resources: list[ResourceRecord] = []
         self._units: list[UnitRecord] = []
         self._application_groups: list[GroupRecord] = []
@@ -138,7 +139,7 @@ class _FileParser:
         api_version = document.api_version()
         if api_version is None:
             return
-        if api_version not in self._groups:
+        if api_version not in self._api_versions:
             self._foreign.add(api_version)
             return
         first_new = len(self._problems)
