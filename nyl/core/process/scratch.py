@@ -39,12 +39,12 @@ _links: dict[Path, Path] = {}
 """The symlink that `short_path` created for a directory. Each link is in a separate temporary directory."""
 
 
-def make_folder(what: str) -> Path:
-    """Create a private directory and return its real path. `what` is the purpose in its name. Raises OSError.
+def make_folder(purpose: str) -> Path:
+    """Create a private directory, named after its purpose, and return its real path. Raises OSError.
 
     The first call also starts `sweep` in the background.
     """
-    return _make_folder(what, Path(tempfile.gettempdir()))
+    return _make_folder(purpose, Path(tempfile.gettempdir()))
 
 
 def short_path(path: Path) -> Path:
@@ -65,11 +65,11 @@ def short_path(path: Path) -> Path:
     return path
 
 
-def _make_folder(what: str, parent: Path) -> Path:
+def _make_folder(purpose: str, parent: Path) -> Path:
     real_parent = _real_path(parent)
     start_sweep(real_parent)
     for _ in range(_CREATE_ATTEMPTS):
-        folder = Path(tempfile.mkdtemp(prefix=f"nyl-{what}-{_machine_id()}-", dir=real_parent))
+        folder = Path(tempfile.mkdtemp(prefix=f"nyl-{purpose}-{_machine_id()}-", dir=real_parent))
         descriptor = _lock_directory(folder)
         if descriptor is not None:
             with _descriptors_mutex:
@@ -77,7 +77,7 @@ def _make_folder(what: str, parent: Path) -> Path:
             return folder
         shutil.rmtree(folder, ignore_errors=True)
     # Locking failed each time. Omit the machine ID, so that `sweep` does not treat the directory as abandoned.
-    return Path(tempfile.mkdtemp(prefix=f"nyl-{what}-", dir=real_parent))
+    return Path(tempfile.mkdtemp(prefix=f"nyl-{purpose}-", dir=real_parent))
 
 
 def drop_folder(folder: Path) -> None:
@@ -99,9 +99,9 @@ def remove_tree(folder: Path) -> None:
 
 
 @contextmanager
-def scratch_folder(what: str) -> Iterator[Path]:
+def scratch_folder(purpose: str) -> Iterator[Path]:
     """Provide a temporary directory for the duration of the block."""
-    folder = make_folder(what)
+    folder = make_folder(purpose)
     try:
         yield folder
     finally:

@@ -276,7 +276,7 @@ class _Acquisition:
             return None
         # The fetch may show more refs with nothing to import than the push has deleted. Try to delete those too.
         already_pushed = set(replaced.tidying)
-        deletions = leftovers(tips, replaced.lease, assessment, signalled=holds).tidying
+        deletions = leftovers(tips, replaced.lease, assessment, runs_with_holds=holds).tidying
         remaining_deletions = [update for update in deletions if update not in already_pushed]
         if remaining_deletions:
             self._access.push(remaining_deletions, "tidying")
@@ -291,7 +291,7 @@ class _Acquisition:
             lease = self._access.lease(tips)
             assessment, _, holds = self._read_status(tips, lease)
             if self._is_available(assessment):
-                return leftovers(tips, lease, assessment, signalled=holds)
+                return leftovers(tips, lease, assessment, runs_with_holds=holds)
             if self._access.clock.monotonic() >= self._wait_deadline:
                 break
             self._report_wait(assessment)

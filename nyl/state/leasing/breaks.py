@@ -179,7 +179,7 @@ def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
 
 def _record_from_lease(grant: Grant, now: Instant) -> RunRecord:
     """Build a finished record for a previous holder that left no run ref to import, so that it can store the breaks."""
-    previous_lease = grant.replaced or grant.position.lease  # `replaced` is the lease that `take` found
+    previous_lease = grant.replaced or grant.position.lease
     own_record = grant.position.run  # this command's record supplies the remaining fields
     return replace(
         own_record,

@@ -63,9 +63,7 @@ class Renaming(Struct, frozen=True):
         if not (self.names or self.environments):
             return state
         observations = {
-            unit: {
-                kind: replace(document, unit=self._new_identity(document.unit)) for kind, document in by_type.items()
-            }
+            unit: {kind: replace(old, unit=self._new_identity(old.unit)) for kind, old in by_type.items()}
             for unit, by_type in state.observations.items()
         }
         return replace(
