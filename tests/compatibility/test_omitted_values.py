@@ -18,7 +18,7 @@ def test_the_release_deploys_a_promotion_that_omits_a_value_and_promotes_the_nex
     world = shop.before_second_release(tmp_path / "shop", before)
     shop.declare(world, after, "v3").commit()
     assert "Cannot select value mail" in world.nyl("promote", "release", environ=released, exits=1).stderr
-    assert "The promotion omits it" in world.nyl("promote", "release").stderr
+    assert "without the value mail" in world.nyl("promote", "release").stderr
 
     world.nyl("state", "check", *PROD, environ=released)
     world.reconcile(*PROD, environ=released)

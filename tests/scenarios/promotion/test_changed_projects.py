@@ -66,6 +66,23 @@ CHANGES = {
     "remove a policy": (POLICY, {"policy": None}, "+++"),
     "rename a policy": (POLICY, {"policy": "buckets"}, "+++"),
     "add a secret": (PLAIN, {"secret": "password"}, "+++"),
+    "add a policy that allows the old versions": (BUCKET, {"policy": "security"}, "+++"),
+    "remove a soak time": (Layout(soak_time="1h"), {"soak_time": None}, "+++"),
+    "remove a value that no unit reads": (Layout(unread=("schema",)), {"unread": ()}, "+++"),
+    "remove a service where only values are promoted": (
+        replace(TWO_SERVICES, promotes_commit=False),
+        {"services": ("api",)},
+        "++-",
+    ),
+    "add a service behind a stage": (STAGED, {"services": ("api", "mail")}, "++-"),
+    "add a service and rename the path": (PLAIN, {"services": ("api", "mail"), "path": "ship"}, "+++"),
+    "rename the path and a value": (PLAIN, {"path": "ship", "value": "{}-ref"}, "++-"),
+    "rename the path and remove a second one": (CHANGING_SETTING, {"path": "ship", "second_path": None}, "+--"),
+    "rename an output and remove a second path": (
+        CHANGING_SETTING,
+        {"output": "reference", "second_path": None},
+        "+--",
+    ),
 }
 """The layout of v1 and v2, the change in v3, and whether each of these deploys the older version:
 
@@ -87,7 +104,7 @@ def discarding_changes(world):
 
 def merge(world, layout):
     shop.declare(world, layout, "v3").commit("v3")
-    if layout.stage:
+    if layout.stage and not any(f"nyl/{layout.stage}/" in ref for ref in world.state_refs()):
         world.nyl("state", "init", "-e", layout.stage)
 
 
@@ -335,6 +352,31 @@ def test_a_rollback_that_needs_a_renamed_second_path_is_finished_after_a_revert(
     revert(world, fix)
     promotions_of_both_paths = follow(world, fix, exits=2).diagnostics[-1]["fix"]
     follow(world, promotions_of_both_paths)
+    assert shop.live(world, PLAIN) == "v1"
+
+
+@pytest.mark.parametrize(("commit", "warns"), [("HEAD^", True), pytest.param("HEAD", False, marks=long)])
+def test_a_promotion_warns_if_its_commit_reads_a_renamed_second_path(tmp_path, commit, warns):
+    world = shop.before_second_release(tmp_path / "shop", CHANGING_SETTING)
+    merge(world, replace(CHANGING_SETTING, second_path="settings"))
+    world.reconcile()
+    for path in ("release", "settings"):
+        promotion = world.nyl("promote", path, "--revision", commit)
+        assert ("prod keeps the value of setting from commit" in promotion.stderr) is warns
+
+
+def test_the_status_of_a_failed_release_warns_if_its_rollback_needs_a_removed_path(tmp_path):
+    world = shop.before_second_release(tmp_path / "shop", PLAIN)
+    world.unit("broken", labels={"in": "live"}, script="exit 1", idempotent=True).commit()
+    shop.build(world, PLAIN)
+    world.nyl("promote", "release")
+    assert "NYL-PROMOTION-KEPT" not in world.reconcile(*PROD, exits=3).stderr
+    shop.declare(world, Layout(path=None), "v3")
+    world.unit("broken", labels={"in": "live"}, script="exit 1", idempotent=True).commit()
+    diagnostics = world.report("status", *PROD, exits=3).diagnostics
+    (fix,) = (each["fix"] for each in diagnostics if each["code"] == "NYL-PROMOTION-KEPT")
+    revert(world, fix)
+    follow(world, fix.removesuffix("`") + " --yes`")
     assert shop.live(world, PLAIN) == "v1"
 
 

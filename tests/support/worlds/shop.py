@@ -86,7 +86,11 @@ def _declare_stages(world: World, layout: Layout) -> None:
         path = f"to-{layout.stage}"
         world.environment(layout.stage, source={"fromPromotion": {"path": path}}, **live)
         _declare_path(world, path, "dev", layout.stage, values=selectors)
-        selectors = {name: {"select": {"unit": "api", "input": f"/values/{name}"}} for name in selectors}
+        selectors = {
+            name: {"select": {"unit": service, "input": f"/values/{name}"}}
+            for service in layout.services
+            for name in _selectors(layout, service)
+        }
     if layout.path and layout.promotes_commit:
         live["source"] = {"fromPromotion": {"path": layout.path}}
     world.environment("prod", **live)
