@@ -39,7 +39,7 @@ def test_a_question_needs_the_setting_and_a_terminal_outside_ci(
 ):
     monkeypatch.chdir(world.write("nyl.toml", f"[orchestration]\n{setting}\n").project)
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: has_keyboard))
-    monkeypatch.setattr("nyl.engine.prepare.states.ci_run", lambda _: ci)
+    monkeypatch.setattr("nyl.engine.prepare.runners.ci_run", lambda _: ci)
     assert asks_before_losses(SimpleNamespace(form=Form.TEXT, is_interactive=True)) is is_asked
 
 
@@ -50,7 +50,7 @@ def test_a_question_needs_the_setting_and_a_terminal_outside_ci(
 def test_redirected_output_needs_text_and_a_foreground_job(world, monkeypatch, form, foreground_group, is_asked):
     monkeypatch.chdir(world.write("nyl.toml", "[orchestration]\nconfirm = true\n").project)
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True, fileno=lambda: 0))
-    monkeypatch.setattr("nyl.engine.prepare.states.ci_run", lambda _: None)
+    monkeypatch.setattr("nyl.engine.prepare.runners.ci_run", lambda _: None)
     monkeypatch.setattr("os.getpgrp", lambda: 7)
     monkeypatch.setattr("os.tcgetpgrp", Mock(side_effect=[foreground_group]))
     assert asks_before_losses(SimpleNamespace(form=form, is_interactive=False)) is is_asked

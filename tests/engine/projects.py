@@ -17,7 +17,8 @@ from nyl.engine.model.results import Report
 from nyl.engine.planning.planner import plan
 from nyl.engine.prepare.content import Content
 from nyl.engine.prepare.inputs import InputReader, UnitContents, UnitInputs
-from nyl.engine.prepare.sources import Source, UnitSources
+from nyl.engine.prepare.source_fields import UnitSources
+from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.resources import Environment, GitRepository, RepositoryLocation

@@ -13,9 +13,9 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.core.system import Surroundings
 from nyl.core.text import suggest
+from nyl.engine.prepare.environment_lookup import environment_named, state_of
+from nyl.engine.prepare.protected_refs import check_allowed_source
 from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import check_allowed_source
-from nyl.engine.prepare.states import environment_named, state_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.stages import environment_pipelines
 from nyl.git.history import precedes

@@ -28,10 +28,11 @@ from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.secrets_files import check_recorded_secrets
-from nyl.engine.prepare.states import ledger_of, state_of
+from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import imported_state
 from nyl.engine.rules.exec_repairs import (

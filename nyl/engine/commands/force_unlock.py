@@ -16,9 +16,10 @@ from nyl.engine.commands.exec import ToolOutcome, run_unit_tool
 from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.requests import no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.prepare.states import ledger_of, state_of
+from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.run.transaction import named_units
 from nyl.state.model.documents import DesiredUnit

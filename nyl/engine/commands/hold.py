@@ -21,7 +21,7 @@ from nyl.core.text import NAME_RULE, did_you_mean, is_name
 from nyl.engine.commands.run_import import Imported, operate_after_import
 from nyl.engine.model.requests import no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.prepare.states import environment_named, state_of
+from nyl.engine.prepare.environment_lookup import environment_named, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.exec_repairs import repair_approval_warning, repair_of
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, lift_hold

@@ -14,7 +14,8 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import is_name
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.prepare.states import States, environment_named
+from nyl.engine.prepare.environment_lookup import environment_named
+from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.git.config import Identity
 from nyl.project.resources import StateLocation

@@ -292,7 +292,8 @@ class _PushCheck:
 
     def _check_project(self, found: _PushedProject) -> CheckedProject:
         """Run the checks of `nyl validate` on a pushed project, with the nyl.toml of its commit."""
-        from nyl.engine.prepare.validation import claim_problems, declared_claimants, problems_of, tree_problems
+        from nyl.engine.prepare.declared_claims import claim_problems, declared_claimants
+        from nyl.engine.prepare.validation import problems_of, tree_problems
 
         tree = found.tree
         folder = found.tree.project_folder

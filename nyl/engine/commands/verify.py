@@ -53,7 +53,8 @@ from nyl.engine.model.results import AttestationReport, EnvironmentReport, Findi
 from nyl.engine.prepare.environment import checkout_warning
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
-from nyl.engine.prepare.states import ledger_of, runner_name
+from nyl.engine.prepare.runners import runner_name
+from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.units import recovery_policy
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import imported_state

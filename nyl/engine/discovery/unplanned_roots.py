@@ -25,7 +25,8 @@ from nyl.core.text import enumerated
 from nyl.engine.discovery.missing_units import is_in_other_project, undeclared_directories
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.derived.sources import AnalyzedSources
-from nyl.engine.prepare.inputs import InputReader, select_inputs
+from nyl.engine.prepare.inputs import InputReader
+from nyl.engine.prepare.selected_inputs import select_inputs
 from nyl.engine.prepare.units import CheckedUnit, inputs_of, is_terraform, source_analysis
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.enabled_edits import enabled_value, enabling_edit, intended_environments

@@ -25,9 +25,10 @@ from nyl.core.diagnostics import NylError
 from nyl.core.masking import tool_masker
 from nyl.core.process.cancellation import CancellationToken, Job, WorkerPool
 from nyl.core.structs import replace
-from nyl.engine.prepare.checkouts import SlotPool, UnitCheckouts
+from nyl.engine.prepare.checkouts import UnitCheckouts
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.inputs import UnitContents, UnitInputs
+from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.state.model.documents import InputRecord
 from nyl.units.admission import admit_unit

@@ -23,9 +23,9 @@ from nyl.core.structs import replace
 from nyl.engine.execution.claims import ClaimGuard
 from nyl.engine.model.references import is_reference
 from nyl.engine.prepare.checkouts import plan_checkouts
+from nyl.engine.prepare.declared_claims import has_claims
 from nyl.engine.prepare.environment import PreparedEnvironment, render_environment
 from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.validation import has_claims
 from nyl.engine.rules.claims import Claimant, established
 from nyl.project.units import PUBLICATION_KIND
 from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit

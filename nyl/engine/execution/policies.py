@@ -17,10 +17,10 @@ from msgspec import Struct
 from nyl.core.diagnostics import NylError
 from nyl.core.masking import DisplayMasker, likely_secrets
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
-from nyl.engine.prepare.checkouts import SlotPool
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.policies import PolicyVersion, admission_error
+from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.workspace import project_secrets
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.policies import denial, policy_warnings, with_waivers

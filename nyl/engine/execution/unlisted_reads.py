@@ -20,8 +20,9 @@ from typing import TYPE_CHECKING, Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.text import enumerated
-from nyl.engine.prepare.checkouts import Slot, UnitCheckouts
+from nyl.engine.prepare.checkouts import UnitCheckouts
 from nyl.engine.prepare.content import MAIN, Content
+from nyl.engine.prepare.slot_pool import Slot
 from nyl.engine.prepare.units import CheckedUnit
 
 if TYPE_CHECKING:

@@ -17,9 +17,9 @@ from nyl.engine.model.results import Report
 from nyl.engine.planning.base_branch import PrepareAt, changed_secrets, proposed_commit
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.promotion_paths import unused_path_warnings
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.secrets_checks import prepared_sops_warnings
-from nyl.engine.prepare.validation import unused_path_warnings
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.run.recorded_survey import survey_recorded
 from nyl.engine.run.standing_warnings import standing_warnings

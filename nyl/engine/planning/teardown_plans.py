@@ -25,10 +25,10 @@ from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection, units_by_environment
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.planning.driver_plans import collect_driver_plans, plannable_teardowns
+from nyl.engine.prepare.environment_lookup import selected_environments
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.states import selected_environments
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.teardown_reports import Deletions, planned_deletions
 from nyl.engine.removal.teardown_requests import apply_protections, request_teardown, requested_units

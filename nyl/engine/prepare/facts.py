@@ -10,7 +10,7 @@ from contextlib import suppress
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Facts, Report, UnitRunFacts
-from nyl.engine.prepare.states import state_of
+from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.commit_details import CommitSummary, authors_by_trailer, summarize_commits
 from nyl.git.graph import CommitGraph

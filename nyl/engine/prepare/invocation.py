@@ -26,15 +26,17 @@ from nyl.engine.prepare.declaration_checks import check_environment_readable
 from nyl.engine.prepare.environment import (
     PreparedEnvironment,
     RenderedEnvironment,
-    SourceProjects,
     environments_needed,
     prepare_environment,
     render_environment,
 )
+from nyl.engine.prepare.environment_lookup import selected_environments
 from nyl.engine.prepare.promotions import PromotionChangedError, earlier_stages, recorded_source, source_path
 from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import Source, check_snapshot_source, decide_source, promoted_source, watch_sources
-from nyl.engine.prepare.states import States, selected_environments
+from nyl.engine.prepare.source_projects import SourceProjects
+from nyl.engine.prepare.sources import Source, decide_source, promoted_source, watch_sources
+from nyl.engine.prepare.states import States
+from nyl.engine.prepare.uncommitted_changes import check_snapshot_source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.config import Identity
 from nyl.git.history import is_ancestor
@@ -45,8 +47,8 @@ from nyl.project.units import RenderedUnit
 from nyl.state.model.promotions import PromotionRecord
 
 if TYPE_CHECKING:
-    from nyl.engine.prepare.checkouts import SlotPool
     from nyl.engine.prepare.policies import PolicySet
+    from nyl.engine.prepare.slot_pool import SlotPool
 
 _MAX_PROMOTION_RETRIES = 4
 _Result = TypeVar("_Result")
@@ -147,7 +149,7 @@ class Invocation(Struct, dict=True):
         if self._slots is not None:
             yield self._slots
             return
-        from nyl.engine.prepare.checkouts import slot_pool
+        from nyl.engine.prepare.slot_pool import slot_pool
 
         try:
             with slot_pool(self.slot_count, self.workspace.environ) as self._slots:

@@ -17,10 +17,11 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import is_name, suggest
 from nyl.engine.model.activity import PreviewReport
+from nyl.engine.prepare.declared_claims import claim_problems, declared_claimants
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.states import ReadState, States
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.prepare.validation import ProjectCheck, claim_problems, declared_claimants
+from nyl.engine.prepare.validation import ProjectCheck
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import teardown_inputs
 from nyl.engine.rules.previews import selects_by_environment

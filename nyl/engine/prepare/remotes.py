@@ -209,7 +209,7 @@ class SourceRemote:
         """Note that a source commit was accepted from `presumed_tips`, and must be checked again after the next fetch.
 
         For example, the clone's `origin/main` contains the commit, but a force push has since removed it from `main`.
-        The later check, `sources.confirm_reachable`, then rejects it, unless it is on another protected ref or on a
+        The later check, `confirm_reachable`, then rejects it, unless it is on another protected ref or on a
         branch or tag in `revisions`. `patterns` lists all these refs, and is added to the next fetch.
         """
         if not self.is_embedded:

@@ -20,8 +20,8 @@ from nyl.core.structs import replace
 from nyl.engine.model.references import find_references
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.declaration_history import DeclarationHistory
-from nyl.engine.prepare.inputs import select_inputs
 from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.selected_inputs import select_inputs
 from nyl.engine.prepare.sources import allowed_tips
 from nyl.engine.prepare.units import CheckedUnit, analyzes_sources, expand_units, inputs_of
 from nyl.engine.prepare.workspace import Workspace

@@ -18,8 +18,8 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.references import Reference, substitute
 from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.environment_lookup import preview_environment
 from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.states import preview_environment
 from nyl.engine.prepare.units import CheckedUnit, completions
 from nyl.engine.resolution.producers import ForeignProducers, ProducerReceipt
 from nyl.engine.rules.attempts import for_teardown

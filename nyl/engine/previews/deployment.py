@@ -28,6 +28,7 @@ from nyl.engine.model.activity import PreviewReport
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result
 from nyl.engine.model.stops import Cause
+from nyl.engine.prepare.environment_lookup import preview_environment
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.previews import (
     changed_error,
@@ -35,8 +36,9 @@ from nyl.engine.prepare.previews import (
     describe_preview,
     template_problems,
 )
+from nyl.engine.prepare.runners import runner_name
 from nyl.engine.prepare.sources import head_commit
-from nyl.engine.prepare.states import States, preview_environment, runner_name
+from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.previews.missing_producers import with_missing_producers
 from nyl.engine.previews.records import combined, write_record

@@ -6,7 +6,7 @@ from nyl.core.codes import Code
 from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Result
-from nyl.engine.prepare.states import WorkspaceOwner
+from nyl.engine.prepare.state_owner import WorkspaceOwner
 from nyl.engine.run.transaction import (
     Actor,
     DraftTransition,

@@ -30,10 +30,11 @@ from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.activity import PreviewReport
 from nyl.engine.model.requests import TeardownRequest
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Report, ReportKind
+from nyl.engine.prepare.environment_lookup import preview_environment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.previews import changed_error, check_name, describe_preview
 from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.states import States, preview_environment
+from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.previews.clone_refs import forget_other_previews, forget_preview
 from nyl.engine.previews.corrections import corrections_at

@@ -21,7 +21,8 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, PendingPromotion, PromotionStatus, PromotionSummary
 from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.states import States, declared_environment
+from nyl.engine.prepare.environment_lookup import declared_environment
+from nyl.engine.prepare.states import States
 from nyl.engine.promotion.decision import PromoteRequest, Search, is_applied, read_states, rejection_notice
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledState, unsettled_reason

@@ -15,7 +15,8 @@ from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.derived.sources import with_submodules
 from nyl.engine.prepare.inputs import InputReader, UnitContents
 from nyl.engine.prepare.recorded_units import CurrentDirectory, as_checked
-from nyl.engine.prepare.sources import Source, UnitSources, repository_url
+from nyl.engine.prepare.source_fields import UnitSources, repository_url
+from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import is_terragrunt
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.resources import Environment

@@ -35,8 +35,9 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.declaration_checks import CommitFiles, documents_behind
 from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.protected_refs import confirm_reachable
 from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import allowed_tips, as_squashed, confirm_reachable, decide_source, newer_tips
+from nyl.engine.prepare.sources import allowed_tips, as_squashed, decide_source, newer_tips
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.twins import surviving_twins
 from nyl.engine.resolution.forks import Forks

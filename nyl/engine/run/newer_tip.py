@@ -32,9 +32,9 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.prepare.branch_history import BranchHistory
-from nyl.engine.prepare.checkouts import SlotPool
 from nyl.engine.prepare.environment import PreparedEnvironment, prepare_environment, render_environment
 from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.unit_versions import UnitVersions
 from nyl.engine.removal.removal_checks import deletion_policies

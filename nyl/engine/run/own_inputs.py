@@ -24,10 +24,11 @@ from nyl.core.pointers import get
 from nyl.core.structs import replace
 from nyl.engine.execution.fingerprints import Fingerprints, KeyInputs
 from nyl.engine.model.references import substitute
-from nyl.engine.prepare.checkouts import SlotPool, UnitCheckouts, plan_checkouts
+from nyl.engine.prepare.checkouts import UnitCheckouts, plan_checkouts
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
+from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, cached_completions, completions
 from nyl.engine.rules.ancestry import UnitVersion
 from nyl.engine.rules.attempts import last_success

@@ -27,7 +27,7 @@ from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.prepare.states import runner_name
+from nyl.engine.prepare.runners import runner_name
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held

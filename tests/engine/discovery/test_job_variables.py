@@ -5,14 +5,13 @@ from unittest.mock import patch
 
 import pytest
 
-from nyl.engine.discovery.job_variables import (
-    find_job_variables,
-    job_variables,
+from nyl.engine.discovery.job_variables import find_job_variables, job_variables
+from nyl.engine.discovery.terragrunt import TerragruntRoot
+from nyl.engine.discovery.variable_reviews import (
     review_job_variables,
     review_unset_variables,
     unreadable_module_warnings,
 )
-from nyl.engine.discovery.terragrunt import TerragruntRoot
 from nyl.project.github_settings import GitHubSettings
 from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeployment
 from nyl.units.terraform.review import AdoptionProblem, review_requirements, review_warnings

@@ -7,13 +7,9 @@ import pytest
 import yaml
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.discovery.job_variables import (
-    job_variables,
-    other_job_variables,
-    unexported_requests,
-    unexported_variables,
-)
+from nyl.engine.discovery.job_variables import job_variables, other_job_variables
 from nyl.engine.discovery.secret_lists import secret_list_warnings
+from nyl.engine.discovery.variable_reviews import unexported_requests, unexported_variables
 from nyl.project.config import load_config
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.remedies import plan_remedy

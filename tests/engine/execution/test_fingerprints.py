@@ -12,7 +12,8 @@ from nyl.core.codes import Code
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
 from nyl.engine.execution.fingerprints import Fingerprints, KeyInputs
-from nyl.engine.prepare.checkouts import SlotPool, plan_checkouts
+from nyl.engine.prepare.checkouts import plan_checkouts
+from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.units import CheckedUnit
 from tests.engine.builders import check, output, unit
 from tests.engine.projects import read_inputs, refusal, unit_sources, workspace

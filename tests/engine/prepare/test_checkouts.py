@@ -7,8 +7,9 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from nyl.engine.prepare.checkouts import SlotLayout, SlotPool, UnitCheckouts, plan_checkouts, slot_layout
+from nyl.engine.prepare.checkouts import SlotLayout, UnitCheckouts, plan_checkouts, slot_layout
 from nyl.engine.prepare.content import MAIN
+from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.units.inputs import InputFiles, SourceField
 from tests.engine.builders import check, unit
 from tests.engine.projects import everywhere, library, read_inputs, reading, unit_sources, workspace

@@ -13,10 +13,10 @@ from nyl.engine.model.results import LeavingReason
 from nyl.engine.prepare.environment import (
     PreparedEnvironment,
     RenderedEnvironment,
-    SourceProjects,
     prepare_environment,
     render_environment,
 )
+from nyl.engine.prepare.source_projects import SourceProjects
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.kubernetes.model.resources import Publication

@@ -7,7 +7,9 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.sources import Source, check_allowed_source, check_snapshot_source, decide_source
+from nyl.engine.prepare.protected_refs import check_allowed_source
+from nyl.engine.prepare.sources import Source, decide_source
+from nyl.engine.prepare.uncommitted_changes import check_snapshot_source
 from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.resources import EnvironmentSource
 from tests.engine.builders import environment

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.engine.prepare.states import ci_run, runner_name
+from nyl.engine.prepare.runners import ci_run, runner_name
 
 CI = {
     "GITHUB_ACTIONS": "true",

@@ -7,13 +7,8 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.structs import replace
-from nyl.engine.prepare.units import (
-    ReferenceScope,
-    check_units,
-    declared_inputs,
-    environment_dependencies,
-    recovery_policy,
-)
+from nyl.engine.prepare.unit_checks import ReferenceScope, check_units
+from nyl.engine.prepare.units import declared_inputs, environment_dependencies, recovery_policy
 from nyl.project.resources import Admission, Environment
 from nyl.project.units import (
     ApprovalBinding,

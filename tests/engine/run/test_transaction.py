@@ -10,7 +10,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import Result, UnitReport
-from nyl.engine.prepare.states import state_of
+from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.workspace import commit_identity
 from nyl.engine.run.transaction import (
     ATTEMPTS,

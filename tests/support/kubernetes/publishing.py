@@ -8,7 +8,7 @@ from typing import Any
 
 from nyl.core.clock import Clock
 from nyl.core.structs import replace
-from nyl.engine.prepare.environment import SourceProjects
+from nyl.engine.prepare.source_projects import SourceProjects
 from nyl.engine.prepare.workspace import Workspace
 from nyl.kubernetes.model.resources import Publication
 from nyl.kubernetes.publication.branch import PublishedFolder

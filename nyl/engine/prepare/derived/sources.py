@@ -19,7 +19,8 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.engine.prepare.content import Content, rooted
-from nyl.engine.prepare.sources import Source, UnitSources, repository_url
+from nyl.engine.prepare.source_fields import UnitSources, repository_url
+from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import call_driver_hook, source_analysis
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.objects import ObjectReader

@@ -1,0 +1,210 @@
+"""Report the variables that a generated unit would lack."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any
+
+from nyl.core.diagnostics import Location
+from nyl.core.sentences import Clauses
+from nyl.core.structs import replace
+from nyl.engine.discovery.job_variables import JobVariable
+from nyl.project.github_settings import GitHubSettings, is_reserved_variable
+from nyl.units.admission import requested_variables
+from nyl.units.terraform.review import AdoptionProblem
+from nyl.units.terraform.root_module import RootModule
+
+_MAX_LOCATIONS = 3
+_IMAGE_TAG_HINT = (
+    "a new exported value does not run the unit, so for an image tag, see "
+    "docs/guide/terraform-application.md#deploy-an-image-tag"
+)
+LIST_IN_SETTINGS = "list them in `secrets` or `variables` under [github] or [github.environments.NAME] in nyl.toml"
+_REPEAT_STEP = (
+    "repeat the step in .github/actions/nyl-setup/action.yml, and export its output there with "
+    '`echo "TF_VAR_<name>=$VALUE" >> "$GITHUB_ENV"`'
+)
+_OPTIONAL_HINT = "if only some of the unit's environments set a variable, add it to spec.env.optional instead"
+_COPY_VALUES = (
+    "copy the values to spec.variables; for a secret, list TF_VAR_<name> in spec.env.passthrough, and in `secrets` "
+    "under [github] or [github.environments.NAME] in nyl.toml"
+)
+
+
+_ByName = dict[str, list[JobVariable]]
+"""The occurrences of each variable."""
+
+
+def review_unset_variables(
+    found: Sequence[JobVariable], root: RootModule, spec: Mapping[str, Any]
+) -> Iterator[AdoptionProblem]:
+    """Report the required variables that have no value, and that no job mentions either.
+
+    `spec` includes the defaults from nyl.toml.
+    """
+    if root.may_run_remotely:  # the workspace in HCP Terraform usually has the values
+        return
+    if unset := [name for name in root.unset_variables if not _occurrences(found, name, root.module.variables)]:
+        problem = f"Required variables have no value in the repository: {', '.join(unset)}."
+        fix = "set spec.variables or spec.varFiles, or export TF_VAR_<name> (on GitHub, with `github.secrets`)"
+        variables = {f"TF_VAR_{name}" for name in unset}
+        unrequested = variables.difference(requested_variables(spec, variables))
+        if unrequested:
+            fix += " and list it in spec.env.optional"
+        yield AdoptionProblem(problem, fix, hint=_IMAGE_TAG_HINT)
+
+
+def review_job_variables(
+    found: Sequence[JobVariable],
+    instances: Mapping[str, RootModule],
+    spec: Mapping[str, Any],
+    defaults: Mapping[str, Any],
+    github: GitHubSettings,
+) -> Iterator[AdoptionProblem]:
+    """Report the variables that the jobs set and the unit lacks. `defaults` has the spec's defaults from nyl.toml."""
+    lacking, overridden = _lacking_and_overridden(found, instances, {**defaults, **spec}, github)
+    from_github, from_steps, from_elsewhere = _split_by_origin(lacking)
+    if from_github:
+        problem = f"The unit lacks variables that your jobs set from GitHub:{_listed(from_github)}"
+        all_exported = all(
+            f"TF_VAR_{name}" in github.passed(environment) for name in from_github for environment in instances
+        )
+        export_fix = "" if all_exported else LIST_IN_SETTINGS
+        request_fix = _request_fix(from_github, spec, defaults)
+        yield AdoptionProblem(problem, Clauses(export_fix, request_fix), hint=_OPTIONAL_HINT if request_fix else "")
+    if from_steps:
+        problem = f"The unit lacks variables that your jobs set from a step's output:{_listed(from_steps)}"
+        request_fix = _request_fix(from_steps, spec, defaults)
+        yield AdoptionProblem(problem, Clauses(_REPEAT_STEP, request_fix), hint=_IMAGE_TAG_HINT)
+    if from_elsewhere:
+        problem = f"The unit lacks variables that your jobs set:{_listed(from_elsewhere)}"
+        yield AdoptionProblem(problem, f"if those jobs run this module, {_COPY_VALUES}", hint=_IMAGE_TAG_HINT)
+    if overridden:
+        fix = (
+            "if those jobs run this module, copy the values to spec.variables; for a secret, remove it from the "
+            "variable file, export TF_VAR_<name> in nyl's jobs and list it in spec.env.passthrough"
+        )
+        yield AdoptionProblem(f"Your jobs override the unit's values with -var:{_listed(overridden)}", fix)
+
+
+def _split_by_origin(variables: _ByName) -> tuple[_ByName, _ByName, _ByName]:
+    """Split the variables by their occurrences: all from GitHub's secrets or variables, all from steps, or neither."""
+    from_github = {name: found for name, found in variables.items() if all(each.is_listable for each in found)}
+    from_steps = {name: found for name, found in variables.items() if all(each.is_step_output for each in found)}
+    from_elsewhere = {name: variables[name] for name in variables.keys() - from_github.keys() - from_steps.keys()}
+    return from_github, from_steps, from_elsewhere
+
+
+def _lacking_and_overridden(
+    found: Sequence[JobVariable], instances: Mapping[str, RootModule], spec: Mapping[str, Any], github: GitHubSettings
+) -> tuple[_ByName, _ByName]:
+    """Return the variables that the unit has no value for, and those whose assigned value a job overrides."""
+    lacking: _ByName = {}
+    overridden: _ByName = {}
+    for environment, root in instances.items():
+        exported = github.passed(environment)
+        received = requested_variables(spec, exported)
+        for name in sorted(root.module.variables.keys() - spec.get("variables", {}).keys()):
+            occurrences = _occurrences(found, name, root.module.variables)
+            if root.is_assigned(name):
+                # `-var` overrides a variable file, but `TF_VAR_` does not.
+                if options := [each for each in occurrences if each.is_option]:
+                    overridden[name] = options
+            elif occurrences and f"TF_VAR_{name}" not in received:
+                lacking[name] = occurrences
+    return lacking, overridden
+
+
+def unexported_variables(
+    found: Sequence[JobVariable], instances: Mapping[str, RootModule], github: GitHubSettings
+) -> Iterator[JobVariable]:
+    """Yield the occurrences of the variables that a module needs and nyl's jobs do not export.
+
+    Each gets the name that the module declares, which can differ in case; see `_occurrences`.
+    """
+    for environment, root in instances.items():
+        exported = github.passed(environment)
+        for name in root.module.variables:
+            if f"TF_VAR_{name}" not in exported and not root.is_assigned(name):
+                occurrences = _occurrences(found, name, root.module.variables)
+                yield from (replace(each, name=name) for each in occurrences)
+
+
+def unexported_requests(
+    found: Sequence[JobVariable], environments: Collection[str], spec: Mapping[str, Any], github: GitHubSettings
+) -> Iterator[JobVariable]:
+    """Yield the variables, such as a provider's token, that a unit requests and nyl's jobs do not export.
+
+    Here, `found` is the result of `other_job_variables`. `spec` includes the defaults from nyl.toml.
+    """
+    set_from_github = {each.name for each in found if each.source}
+    requested = requested_variables(spec, set_from_github)
+    unexported = {name for name in requested for environment in environments if name not in github.passed(environment)}
+    return (each for each in found if each.name in unexported and not is_reserved_variable(each.name))
+
+
+def unreadable_module_warnings(
+    found: Sequence[JobVariable], instances: Mapping[str, RootModule], spec: Mapping[str, Any], github: GitHubSettings
+) -> Iterator[AdoptionProblem]:
+    """Report the jobs' variables that the unit may lack, if nyl cannot read the module, such as a remote one.
+
+    `spec` includes the defaults from nyl.toml.
+    """
+    possibly_lacking = list[JobVariable]()
+    for environment, root in instances.items():
+        received = requested_variables(spec, github.passed(environment))
+        possibly_lacking += [each for each in found if _may_be_lacking(each, root, received)]
+    if names := ", ".join(sorted({each.name for each in possibly_lacking})):
+        files = _locations([Location(each.location.file) for each in possibly_lacking])
+        problem = "nyl cannot read the unit's module, which may declare variables that your jobs set:"
+        yield AdoptionProblem(f"{problem}\n{names} ({files})", f"for those that it declares, {_COPY_VALUES}")
+
+
+def _may_be_lacking(variable: JobVariable, root: RootModule, received: Collection[str]) -> bool:
+    """Return whether the unit would lack the job's value, supposing that its unreadable module has the variable."""
+    is_declaration_known = root.is_readable or variable.name in root.module.variables
+    if is_declaration_known:
+        return False
+    if root.is_assigned(variable.name):
+        return variable.is_option  # only `-var` overrides a variable file
+    return f"TF_VAR_{variable.name}" not in received
+
+
+def _occurrences(found: Sequence[JobVariable], name: str, declared: Collection[str]) -> list[JobVariable]:
+    """Return where the jobs set a variable, or else where they mention it. `declared` are the module's variables."""
+    lowered = name.lower()
+    # Some jobs convert upper-case names to lower case. `TF_VAR_TAG` therefore counts as `tag`, unless the module also
+    # declares `TAG`.
+    in_any_case = (each for each in found if each.name.lower() == lowered)
+    matching = [each for each in in_any_case if each.name == name or each.name not in declared]
+    assignments = [each for each in matching if each.is_assignment]
+    return assignments or matching
+
+
+def _listed(variables: Mapping[str, Sequence[JobVariable]]) -> str:
+    """Return each variable on a new line."""
+    return "".join(
+        f"\n{name} ({_locations([each.location for each in variables[name]])})" for name in sorted(variables)
+    )
+
+
+def _locations(locations: Sequence[Location]) -> str:
+    distinct = list(dict.fromkeys(map(str, locations)))
+    omitted = len(distinct) - _MAX_LOCATIONS
+    more = f" and {omitted} more" if omitted > 0 else ""
+    return f"{', '.join(distinct[:_MAX_LOCATIONS])}{more}"
+
+
+def _request_fix(names: Collection[str], spec: Mapping[str, Any], defaults: Mapping[str, Any]) -> str:
+    """Return the edit that requests the variables, or '' if the unit already does."""
+    variables = {f"TF_VAR_{name}" for name in names}
+    # A generated unit already requests the variables without a default, in `spec.env.optional`. That is enough, because
+    # Terraform fails if a job lacks one of them.
+    unrequested = variables.difference(requested_variables({**defaults, **spec}, variables))
+    if not unrequested:
+        return ""
+    # The others need `passthrough`. With `optional`, a job that lacks the value would plan with the module's default.
+    line = f"passthrough: [{', '.join(sorted(unrequested))}]"
+    if "env" in spec:
+        return f"add `{line}` under spec.env"
+    if "env" in defaults:
+        return f"copy the default env from nyl.toml to spec.env, and add `{line}` there"
+    return f"add `env: {{{line}}}` under spec"

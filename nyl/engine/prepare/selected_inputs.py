@@ -1,0 +1,197 @@
+"""Select a unit's input files."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
+
+from msgspec import Struct, field
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.structs import replace
+from nyl.engine.prepare.content import MAIN, Content, MatchedFile
+from nyl.engine.prepare.units import CheckedUnit, call_driver_hook
+from nyl.units.ignoring import IgnoreFileInvalid, IgnoreRules, ignore_rules
+from nyl.units.inputs import DeclaredSource, DiscoveredInputs, Exclusion, InputFiles, Inputs
+from nyl.units.source_tree import SourceTree
+
+
+class InputSelection(Struct):
+    """A unit's input files, before they are hashed."""
+
+    by_source: dict[str, dict[str, MatchedFile]] = {}
+    """The files by source, and then by path."""
+    ignore_files: list[tuple[str, MatchedFile]] = []
+    """Files such as .dockerignore, with their sources. They are checked out even if they are not in `by_source`."""
+    possible: set[tuple[str, str]] = field(default_factory=set)
+    """The sources and paths of the possible files. A problem with one of them is a warning, not an error."""
+    is_private: bool = False
+    """Whether the unit gets *private* checkouts, which contain only these files, instead of complete clones."""
+    warnings: list[Diagnostic] = []
+    unused: set[tuple[str, str]] = field(default_factory=set)
+    """The sources and paths of matched files that cannot affect the unit. They are recorded, but are not in the key."""
+    has_outside_inputs: bool = False
+    exclusion: Exclusion | None = None
+
+    @property
+    def files(self) -> list[tuple[str, MatchedFile]]:
+        """The files with their sources, in the order of the execution key."""
+        return [(source, found[path]) for source, found in self.by_source.items() for path in sorted(found)]
+
+
+def select_inputs(
+    unit: CheckedUnit, inputs: Inputs, contents: Mapping[str, Content], tree_of: Callable[[Content], SourceTree]
+) -> InputSelection:
+    """Select a unit's input files. Raises NYL-SOURCE-INPUT for an unmatched glob or an unusable file."""
+    selection = InputSelection(is_private=inputs.private)
+    paths_by_glob: dict[str, dict[str, tuple[str, ...]]] = {source: {} for source in contents}
+    for files in inputs.files:
+        content = contents[files.source]
+        found = selection.by_source.setdefault(files.source, {})
+        ignore_file = content.first_file(files.ignore)
+        if ignore_file is not None:
+            selection.ignore_files.append((files.source, ignore_file))
+        for glob, matched in _match_globs(files, content, tree_of(content), ignore_file).items():
+            paths_by_glob[files.source][glob] = tuple(file.path for file in matched)
+            found.update((file.path, file) for file in matched)
+
+    def matches_in(source: str) -> DeclaredSource:
+        content = contents[source]
+        excluded = _excluded_paths(content, globs=paths_by_glob[source])
+        return DeclaredSource(tree_of(content), content.folder, paths_by_glob[source], excluded)
+
+    def discover(files: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
+        # The driver's hook receives the matches in the source that it searches, and those in the source commit.
+        discovered = hook(matches_in(files.source), matches_in(MAIN))
+        _add_discovered(selection, unit, files, contents, discovered)
+
+    for files in inputs.files:
+        if files.discover is not None:
+            # `call_driver_hook` reports an exception in the driver's code as NYL-DRIVER-INVALID.
+            call_driver_hook(unit.rendered, "the input files", partial(discover, files, files.discover))
+    return selection
+
+
+def _as_warning(unit: CheckedUnit, error: NylError) -> Diagnostic:
+    """Report an unusable input without stopping the unit."""
+    return replace(unit.located(error).diagnostic, code=Code.INPUT_UNTRACKED, severity=Severity.WARNING)
+
+
+def _lists_directories(files: InputFiles) -> bool:
+    """Return whether the globs are literal directories, such as an image's build context.
+
+    That is the case if `files.ignore` names ignore files, such as .dockerignore. The first one that exists applies.
+    """
+    return bool(files.ignore)
+
+
+def _excluded_paths(content: Content, globs: Iterable[str]) -> frozenset[str]:
+    """Return the paths that the `!` globs exclude."""
+    excluded: set[str] = set()
+    for glob in globs:
+        excluded.update(content.excluded_by(glob) or ())
+    return frozenset(excluded)
+
+
+def _match_globs(
+    files: InputFiles, content: Content, tree: SourceTree, ignore_file: MatchedFile | None
+) -> dict[str, tuple[MatchedFile, ...]]:
+    """Return each glob's files, without those that a later `!` glob excludes."""
+    matches: dict[str, tuple[MatchedFile, ...]] = {}
+    for glob in files.globs:
+        excluded = None if _lists_directories(files) else content.excluded_by(glob)
+        if excluded is None:  # not a `!` glob
+            matches[glob] = _match_glob(glob, files, content, tree, ignore_file)
+            continue
+        if not matches:
+            raise NylError(
+                Code.SOURCE_INPUT,
+                f"The input path {glob} has no earlier glob to exclude files from.",
+                "list it after the globs that select files, such as '**'",
+            )
+        for earlier, matched in matches.items():
+            matches[earlier] = tuple(file for file in matched if file.path not in excluded)
+        matches[glob] = ()
+    return matches
+
+
+def _match_glob(
+    glob: str, files: InputFiles, content: Content, tree: SourceTree, ignore_file: MatchedFile | None
+) -> tuple[MatchedFile, ...]:
+    if _lists_directories(files):
+        rules = _ignore_rules(tree, ignore_file)
+        return content.below(glob, rules.ignores, files.submodules, rules.prunes)
+    if files.follow_symlinks:
+        return content.match_through_symlinks(glob, tree, files.submodules)
+    return content.match(glob, submodules=files.submodules)
+
+
+def _ignore_rules(tree: SourceTree, ignore_file: MatchedFile | None) -> IgnoreRules:
+    if ignore_file is None:
+        return IgnoreRules()
+    try:
+        return ignore_rules(tree.read(ignore_file.path) or b"")
+    except IgnoreFileInvalid as problem:
+        raise NylError(
+            Code.SOURCE_INPUT,
+            f"The ignore file {ignore_file.path} is invalid: {problem}.",
+            "correct that line using .dockerignore syntax",
+        ) from None
+
+
+def _add_discovered(
+    selection: InputSelection,
+    unit: CheckedUnit,
+    files: InputFiles,
+    contents: Mapping[str, Content],
+    found: DiscoveredInputs,
+) -> None:
+    """Add the files that the driver has discovered to `selection`.
+
+    A path that cannot be an input raises an error if it is `required`, and is a warning if it is only `possible`.
+    """
+    selection.has_outside_inputs |= found.has_outside_inputs
+    selection.exclusion = selection.exclusion or found.exclusion
+    source = files.source
+    content = contents[source]
+    # Sources at the same commit share a checkout, so the unit already gets a file that one of them has selected.
+    # Listing it under this source too would only change the execution key.
+    already_selected: set[str] = set()
+    for other, selected in selection.by_source.items():
+        if contents[other].repository is content.repository and contents[other].commit == content.commit:
+            already_selected.update(selected)
+    for path in sorted((found.required | found.possible) - already_selected):
+        if path in found.required:
+            selection.by_source[source][path] = content.file(path, files.submodules)
+        elif files.submodules and path in content.entries.submodules:
+            # Earlier nyl versions left such a submodule out of the key, so adding it would run the unit again.
+            selection.warnings.append(_as_warning(unit, _untracked_submodule(path)))
+        else:
+            selection.possible.add((source, path))
+            try:
+                selection.by_source[source][path] = content.file(path)
+            except NylError as error:
+                selection.warnings.append(_as_warning(unit, error))
+    selection.unused.update((source, path) for path in found.unused)
+    if found.full_checkout:
+        selection.is_private = False
+    selection.warnings.extend(
+        replace(warning, unit=unit.name, location=warning.location or unit.rendered.location)
+        for warning in found.warnings
+    )
+
+
+def _untracked_submodule(path: str) -> NylError:
+    return NylError(
+        Code.SOURCE_INPUT,
+        f"The unit may read the submodule {path}, but changes in it do not run the unit again.",
+        "add the submodule's path to `spec.files`",
+    )
+
+
+def _skipped_submodules(files: InputFiles, content: Content) -> Iterator[tuple[str, list[str]]]:
+    if _lists_directories(files) or not content.entries.submodules:
+        return
+    selected_or_excluded = content.selected_paths(files.globs) | _excluded_paths(content, files.globs)
+    for glob in files.globs:
+        if missed := [path for path in content.reached_submodules(glob) if path not in selected_or_excluded]:
+            yield glob, missed

@@ -1,0 +1,107 @@
+"""Find the commits that a unit reads."""
+
+from collections.abc import Mapping
+from functools import cached_property
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Location, NylError
+from nyl.core.pointers import field_path
+from nyl.core.structs import replace
+from nyl.engine.prepare.content import MAIN, Content
+from nyl.engine.prepare.inputs import UnitContents
+from nyl.engine.prepare.protected_refs import _require_reachable
+from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.sources import Source
+from nyl.engine.prepare.uncommitted_changes import _needs_commit
+from nyl.engine.prepare.units import CheckedUnit, declared_inputs
+from nyl.engine.prepare.workspace import Workspace
+from nyl.project.resources import Environment, GitRepository, named_repository
+from nyl.state.model.documents import SourceRecord
+from nyl.units.inputs import SourceField
+
+
+class UnitSources(Struct, dict=True):
+    """Finds the files of one environment's units, fetching each repository and revision once.
+
+    A `SourceField` of a unit's spec names a path, and optionally a repository and a revision. By default, the path is
+    in the run's source commit, `source`. A URL of None stands for the project's repository.
+    """
+
+    workspace: Workspace
+    environment: Environment
+    source: Source
+    repositories: Mapping[str, GitRepository]
+    remotes: dict[str | None, SourceRemote] = {}
+    _commits: dict[tuple[str | None, str, str | None], str] = {}
+
+    def contents(self, unit: CheckedUnit) -> UnitContents:
+        """Return the files of the source commit, under the key `MAIN`, and those of each of a unit's source fields.
+
+        Raises NYL-WORKTREE-REFUSED if the unit needs a commit, but the run uses a snapshot.
+        """
+        inputs = declared_inputs(unit)
+        if self.source.snapshot is not None:
+            if inputs.requires_commit:
+                raise _needs_commit(unit.rendered)
+            # A snapshot does not contain the files of submodules.
+            inputs = replace(inputs, files=tuple(replace(files, submodules=False) for files in inputs.files))
+        contents = {MAIN: self._source_commit_files}
+        records: dict[str, SourceRecord] = {}
+        for field in inputs.sources:
+            url = repository_url(field, self.repositories, unit.rendered.location)
+            content = self.content(url, field)
+            contents[field.pointer] = content
+            records[field.pointer] = SourceRecord(content.commit, content.rooted(field.path), url)
+        return UnitContents(unit, inputs, contents, records)
+
+    @cached_property
+    def _source_commit_files(self) -> Content:
+        return self.workspace.content(self.source.commit)
+
+    def content(self, url: str | None, source: SourceField) -> Content:
+        """Return the files of a source field, whose repository is `url`. Raises NylError if they are unavailable."""
+        if url is None and source.revision is None:
+            return self._source_commit_files
+        commit = self._commit(url, source)
+        return self._remote(url).content(commit)
+
+    def _commit(self, url: str | None, field: SourceField) -> str:
+        if field.revision is None:
+            raise NylError(
+                Code.SOURCE_MISSING,
+                f"`{field_path(field.pointer, 'spec')}` refers to the repository {url} without a revision.",
+                "add `revision`, and optionally `commit` to pin it",
+            )
+        key = (url, field.revision, field.commit)
+        if key not in self._commits:
+            remote = self._remote(url)
+            if field.commit is None:
+                self._commits[key] = remote.revision(field.revision)
+            else:
+                self._commits[key] = remote.pinned(field.commit, field.revision)
+                _check_unit_pin(self.environment, remote, field.commit, field.revision)
+        return self._commits[key]
+
+    def _remote(self, url: str | None) -> SourceRemote:
+        if url not in self.remotes:
+            self.remotes[url] = SourceRemote(self.workspace, url)
+        return self.remotes[url]
+
+
+def repository_url(
+    source: SourceField, repositories: Mapping[str, GitRepository], location: Location | None
+) -> str | None:
+    """Return a source field's repository URL, or None for the project's. Raises NYL-REPOSITORY-UNKNOWN."""
+    if source.repository_ref is None:
+        return source.repository
+    return named_repository(source.repository_ref, repositories, location).url
+
+
+def _check_unit_pin(environment: Environment, remote: SourceRemote, commit: str, revision: str) -> None:
+    """Raise NYL-SOURCE-UNREACHABLE unless a source field's `revision` contains its pinned `commit`.
+
+    In the project's repository, a protected ref also suffices.
+    """
+    _require_reachable(remote, environment, commit, [revision])

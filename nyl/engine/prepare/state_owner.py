@@ -1,0 +1,125 @@
+"""Reject a state that another project owns."""
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError, Problems
+from nyl.engine.prepare.project_identity import ProjectOwnership, RecordedOwner, project_identity
+from nyl.engine.prepare.workspace import Workspace
+from nyl.project.loading.discovery import Project
+from nyl.project.resources import ProjectIdentity, StateLocation
+from nyl.state.model.coordination import is_foreign, stored_location
+from nyl.state.model.documents import Data, DesiredUnit, StateRecord
+from nyl.state.model.snapshot import StateSnapshot
+
+
+class WorkspaceOwner:
+    """Records the workspace's project in the state at a location, and rejects the state if another project owns it.
+
+    A store calls these methods through the protocol `StateOwner`. `ProjectOwnership` compares the two projects, and
+    accepts one that was only moved or renamed.
+    """
+
+    def __init__(self, workspace: Workspace, location: StateLocation) -> None:
+        self._workspace = workspace
+        self._location = location
+        self._ownership = ProjectOwnership(workspace)
+
+    def record(self) -> Data:
+        """Return the `project` field of state.yaml."""
+        own = project_identity(self._workspace)
+        fields = {"path": f"/{own.path}", "repository": own.repository, "commit": self._workspace.head}
+        return {name: value for name, value in fields.items() if value}
+
+    def is_recorded(self, record: StateRecord) -> bool:
+        """Return False if the `project` field of state.yaml needs the project's current path or URL."""
+        # Only `nyl preview up` updates that field in a preview's state.
+        is_preview = self._location.is_disposable
+        return is_preview or _recorded_project(record) == project_identity(self._workspace)
+
+    def check(self, snapshot: StateSnapshot) -> None:
+        """Raise NYL-STATE-FOREIGN if the state belongs to another project."""
+        name = snapshot.environment
+        commits = self._source_commits(snapshot)
+        was_initialized_elsewhere = "repository" in snapshot.record.location
+        in_project_repository = self._location.repository is None and not was_initialized_elsewhere
+        has_units_or_runs = bool(snapshot.desired or snapshot.runs)
+        owner = RecordedOwner(
+            project=_recorded_project(snapshot.record) or ProjectIdentity(self._inferred_path(snapshot, commits)),
+            commits=commits,
+            in_own_repository=in_project_repository,
+            is_declared_by=lambda project: self._is_declared_by(project, name),
+            is_empty=not has_units_or_runs,
+        )
+        conflict = self._ownership.conflict(owner)
+        if conflict is not None:
+            declared = self._workspace.worktree.environments.get(name)
+            raise NylError(
+                Code.STATE_FOREIGN,
+                f"The state of {name} on {self._location.desired_ref} belongs to {conflict.owner}, not to "
+                f"{conflict.own}.",
+                "give this Environment another name, or separate refs and a coordinationRefPrefix under `spec.state`; "
+                + conflict.transfer,
+                environment=name,
+                location=declared.location if declared else None,
+            )
+
+    def _source_commits(self, snapshot: StateSnapshot) -> tuple[str, ...]:
+        """Return the distinct source commits that a state records, starting with the environment's own."""
+        record = snapshot.record
+        commits: list[str | None] = []
+        if record.preview:
+            commits.append(record.preview.source_commit)
+        if snapshot.environment_record:
+            commits.append(snapshot.environment_record.source_commit)
+        commits += (document.source_commit for document in snapshot.desired.values())
+        runs = (run.record for run in snapshot.runs.values())
+        commits += (run.source_commit for run in runs if not is_foreign(run, self._location, record))
+        commits.append((record.project or {}).get("commit"))
+        # A command that has no source commit records an ID of only zeros.
+        return tuple(dict.fromkeys(commit for commit in commits if commit and commit.strip("0")))
+
+    def _inferred_path(self, snapshot: StateSnapshot, commits: tuple[str, ...]) -> str:
+        """Infer the project's directory for a state without a `project` field.
+
+        The first of `commits` that has a project decides. Of several projects, the one that best matches the state
+        wins, and the workspace's project wins a tie.
+        """
+        own_path = self._workspace.project_folder
+        ownership = self._ownership
+        for commit in commits:
+            paths = ownership.project_paths(commit)
+            if len(paths) == 1:
+                return paths[0]
+            if paths:
+                scores = {path: self._match_count(ownership.project_in(commit, path), snapshot) for path in paths}
+                best = max(paths, key=lambda path: (scores[path], path == own_path))
+                return best if scores[best] else own_path
+        return own_path
+
+    def _match_count(self, project: Project | None, snapshot: StateSnapshot) -> int:
+        """Return the number of recorded facts that a project's declarations reproduce."""
+        if project is None or snapshot.environment not in project.environments:
+            return 0
+        environment = project.environments[snapshot.environment]
+        deployed = snapshot.environment_record
+        units = project.render_adding(environment, Problems()).units
+        recorded = {**_units_in_runs(snapshot), **snapshot.desired}
+        matches = [self._is_declared_by(project, environment.name), *(name in units for name in recorded)]
+        matches += (units[name].spec == document.spec for name, document in recorded.items() if name in units)
+        if deployed is not None:
+            has_same_unit_names = set(deployed.ownership) == units.keys()
+            matches += (deployed.document == environment.document, has_same_unit_names)
+        return sum(matches)
+
+    def _is_declared_by(self, project: Project, name: str) -> bool:
+        if name not in project.environments:
+            return False
+        return stored_location(project.environments[name].state) == stored_location(self._location)
+
+
+def _units_in_runs(snapshot: StateSnapshot) -> dict[str, DesiredUnit]:
+    return {name: document for run in snapshot.runs.values() for name, document in run.desired.items()}
+
+
+def _recorded_project(record: StateRecord) -> ProjectIdentity | None:
+    project = record.project
+    return ProjectIdentity(project["path"].lstrip("/"), project.get("repository")) if project else None
