@@ -121,7 +121,7 @@ class _Removal(TeardownRun):
     The inherited `report` takes the lease, and calls `_expire`, `_resolve`, `_teardowns` and `_conclude`. `refusals`
     starts as the result of the previous run, and `_teardowns` replaces it with that of this one.
 
-    `_ledger` is the run's copy of the state. `_lifecycle` decides whether each teardown may start, and its `preview`
+    `_lifecycle` decides whether each teardown may start, and its `preview`
     runs the teardowns. `_continuation` is the command that errors and warnings suggest for another attempt.
     """
 

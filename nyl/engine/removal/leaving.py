@@ -235,7 +235,7 @@ def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: Recor
         return with_teardown_request(document, intent, effect)
     # A request would override the successor's protection and destroy its resources. The unit is therefore only marked
     # as deleting, as if the source had removed it.
-    transition = decide_lifecycle(document, owned=None, effect=effect)
+    transition = decide_lifecycle(document, declared_kind=None, effect=effect)
     transition = with_successor(transition, successor.address)
     return transition.document or document
 

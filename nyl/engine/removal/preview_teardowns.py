@@ -36,11 +36,11 @@ from nyl.engine.rules.previews import (
     DeployedScript,
     Teardown,
     TeardownCandidate,
+    declared_owner_of,
     lacks_own_name,
     may_be_foreign,
     may_be_own,
-    may_have_owner,
-    owner_of,
+    may_have_declared_owner,
     teardown_candidates,
 )
 from nyl.project.units import SCRIPT_KIND
@@ -235,9 +235,9 @@ class PreviewTeardowns(Struct, dict=True):
             return None
         teardown = self._teardown_with_files(candidate, recorded.unit)
         # Closing a pull request must not delete a resource of a declared environment. `_declared_commands` fetches the
-        # states of those environments, so `may_have_owner` first checks whether that is necessary.
-        if may_have_owner(teardown):
-            owner = owner_of(teardown, self._declared_commands)
+        # states of those environments, so `may_have_declared_owner` first checks whether that is necessary.
+        if may_have_declared_owner(teardown):
+            owner = declared_owner_of(teardown, self._declared_commands)
             if owner is not None:
                 return f"{owner} has the same teardown"
         # An attempt often fails because it names a resource that already exists. If it has changed the teardown, the

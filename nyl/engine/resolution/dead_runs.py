@@ -142,9 +142,9 @@ def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: Ru
 def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> None:
     """Import the results of dead runs that will not be compared with a current execution key."""
     takeover = ledger.takeover
-    # `settled_at_once` lists the units whose result needs no key, such as a teardown or an interrupted execution.
-    for name in takeover.settled_at_once:
-        ledger.settle(name, key=None)
+    # The result of a teardown or an interrupted execution needs no key.
+    for name in takeover.importable_without_key:
+        ledger.import_result(name, key=None)
     # The other results need a key. There will be none if the unit is not among `units`, or has changed its kind.
     for name in takeover.pending:
         unit = units.get(name)
@@ -152,7 +152,7 @@ def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> Non
         declared_kind = (unit.rendered.api_version, unit.rendered.kind) if unit else None
         has_changed_kind = started_kind is not None and started_kind != declared_kind
         if unit is None or has_changed_kind:
-            ledger.settle(name, key=None)
+            ledger.import_result(name, key=None)
 
 
 def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:

@@ -426,7 +426,7 @@ class Resolver:
 
         # A hold comes first, so that nothing runs a unit that an operator has frozen.
         if self.ledger.is_held(name):
-            self.ledger.settle(name, key=None)
+            self.ledger.import_result(name, key=None)
             return self._resolve_held(unit, producers, why_blocked)
         conflict = self._incarnation_conflict(unit)
         if conflict is not None:
@@ -548,7 +548,7 @@ class Resolver:
         if _unavailable(same_environment):
             waiting = self._resolve_waiting(unit, same_environment, _why_unavailable(same_environment))
             return replace(waiting, kept_commit=receipt_commit)
-        self.ledger.settle(unit.name, key=None)
+        self.ledger.import_result(unit.name, key=None)
         # Without values there is no preliminary decision. `_resolve_forward_only` replaces this BLOCKED placeholder.
         without_key = Resolution(Decision(DecisionStatus.BLOCKED), producers=same_environment)
         return self._resolve_forward_only(unit, without_key)
@@ -708,7 +708,7 @@ class Resolver:
         if isinstance(evaluation, NylError):
             return _failed_evaluation(unit, evaluation)
         # Import a dead run's result first. Otherwise the unit would repeat an execution that has already succeeded.
-        self.ledger.settle(unit.name, evaluation.key)
+        self.ledger.import_result(unit.name, evaluation.key)
         observed = self.ledger.observed_of(unit.name)
         if evaluation.key is None:
             return Resolution(decide_unevaluated(observed, evaluation.recovery))

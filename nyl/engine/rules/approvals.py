@@ -1,11 +1,10 @@
-"""Decide whether an approval authorizes an execution or teardown, and identify who gave it.
+"""Parse --approve, and decide whether an approval authorizes an execution or teardown.
 
 Suppose that `db` has `approval: manual`, and a person passes `--approve prod/db=DIGEST`:
 
 1. `approvals_by_environment` parses the options into `Approvals`.
-2. `ApproverSources` identifies the person, for the audit record and not for access control.
-3. When the run starts, it stores each approval in a `Consent`, with the unit's execution key at that time.
-4. Before `db` starts, `missing_approval` checks that the `Consent` still applies. If not, it returns a `Stop`, which
+2. When the run starts, it stores each approval in a `Consent`, with the unit's execution key at that time.
+3. Before `db` starts, `missing_approval` checks that the `Consent` still applies. If not, it returns a `Stop`, which
    is the reason that a unit does not proceed.
 
 The digest is compared later, when the unit's plan exists; see `permissions.py` and docs/guide/approvals.md.
@@ -59,77 +58,6 @@ class Approvals(Struct, frozen=True):
         return self.everything or bool(self.digests)
 
 
-def approval_covers(subject: ApprovalSubject, approval: Consent | None) -> bool:
-    """Return whether an approval is valid for the subject, whether or not the subject requires one."""
-    return missing_approval(subject, approval, need=MANUAL_APPROVAL) is None
-
-
-def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: Stop | None) -> Stop | None:
-    """Return why the subject awaits approval, or None if it may proceed.
-
-    `need` is the reason that the subject requires an approval, such as `MANUAL_APPROVAL`, or None if it requires none.
-    """
-    if subject.replanned is not None:
-        return plan_differs(subject.replanned)
-    if approval is None:
-        return need
-    # An approval with a digest limits the unit to that change, even if the unit requires no approval.
-    if need is None and approval.digest is None:
-        return None
-    if not _covers_inputs(approval, subject):
-        return _inputs_differ_stop(need)
-    if approval.digest is not None:
-        return None
-    # The approval covers the inputs, but has no digest. That is enough, unless `nyl exec` or the policy requires one.
-    if subject.repaired:
-        return need  # For a repaired unit, the caller passes a `need` that asks for the digest.
-    if subject.policy is not None and subject.policy.require_digest:
-        text = "its approval must include the digest of a reviewed change (requireDigest: true)"
-        return approval_stop(Cause.DIGEST_REQUIRED, text)
-    return None
-
-
-def _covers_inputs(approval: Consent, subject: ApprovalSubject) -> bool:
-    # With --plan, a unit that waits for a producer can be approved before its execution key is known. The plan file
-    # then limits its inputs.
-    if approval.covers_any_key:
-        return True
-    return (approval.key, approval.uid) == (subject.key, subject.uid)
-
-
-def _inputs_differ_stop(need: Stop | None) -> Stop:
-    requirement = need.text if need else "the approval is limited to one change"
-    changed = phrased(
-        text="its execution key changed during the run, so the approval no longer applies",
-        for_people="its inputs changed during the run, so the approval no longer applies",
-    )
-    return approval_stop(Cause.INPUTS_DIFFER, Clauses(requirement, changed))
-
-
-def is_stricter(policy: ApprovalPolicy | None, other: ApprovalPolicy | None) -> bool:
-    """Return whether `policy` stops an execution that `other` allows, as by adding `requireDigest: true`."""
-    if policy is None:
-        return False
-    if other is None:
-        return True
-    covers_more_changes = other.destructive_only and not policy.destructive_only
-    adds_plan = policy.bind is ApprovalBinding.PLAN and other.bind is not ApprovalBinding.PLAN
-    adds_digest = policy.require_digest and not other.require_digest
-    return covers_more_changes or adds_plan or adds_digest
-
-
-def approval_stop(cause: Cause, text: str) -> Stop:
-    """Return a stop that the user can end with --approve."""
-    return Stop(cause, text, GrantedOptions(approval=True))
-
-
-def approve_option(unit: str, policy: ApprovalPolicy | None = None, digest: str | None = None) -> str:
-    """Format the --approve option, with a digest placeholder if the unit has `approval.bind: plan`."""
-    if digest is None and policy is not None and policy.bind is ApprovalBinding.PLAN:
-        digest = "<digest>"
-    return f"--approve {unit}" + (f"={digest}" if digest else "")
-
-
 def approvals_by_environment(
     arguments: Sequence[str], environments: Sequence[str], *, everything: bool = False, copied: str = ""
 ) -> dict[str, Approvals]:
@@ -177,3 +105,74 @@ def _two_digests(environment: str, unit: str) -> NylError:
         environment=environment,
         unit=unit,
     )
+
+
+def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: Stop | None) -> Stop | None:
+    """Return why the subject awaits approval, or None if it may proceed.
+
+    `need` is the reason that the subject requires an approval, such as `MANUAL_APPROVAL`, or None if it requires none.
+    """
+    if subject.replanned is not None:
+        return plan_differs(subject.replanned)
+    if approval is None:
+        return need
+    # An approval with a digest limits the unit to that change, even if the unit requires no approval.
+    if need is None and approval.digest is None:
+        return None
+    if not _covers_inputs(approval, subject):
+        return _inputs_differ_stop(need)
+    if approval.digest is not None:
+        return None
+    # The approval covers the inputs, but has no digest. That is enough, unless `nyl exec` or the policy requires one.
+    if subject.repaired:
+        return need  # For a repaired unit, the caller passes a `need` that asks for the digest.
+    if subject.policy is not None and subject.policy.require_digest:
+        text = "its approval must include the digest of a reviewed change (requireDigest: true)"
+        return approval_stop(Cause.DIGEST_REQUIRED, text)
+    return None
+
+
+def approval_covers(subject: ApprovalSubject, approval: Consent | None) -> bool:
+    """Return whether an approval is valid for the subject, whether or not the subject requires one."""
+    return missing_approval(subject, approval, need=MANUAL_APPROVAL) is None
+
+
+def _covers_inputs(approval: Consent, subject: ApprovalSubject) -> bool:
+    # With --plan, a unit that waits for a producer can be approved before its execution key is known. The plan file
+    # then limits its inputs.
+    if approval.covers_any_key:
+        return True
+    return (approval.key, approval.uid) == (subject.key, subject.uid)
+
+
+def _inputs_differ_stop(need: Stop | None) -> Stop:
+    requirement = need.text if need else "the approval is limited to one change"
+    changed = phrased(
+        text="its execution key changed during the run, so the approval no longer applies",
+        for_people="its inputs changed during the run, so the approval no longer applies",
+    )
+    return approval_stop(Cause.INPUTS_DIFFER, Clauses(requirement, changed))
+
+
+def is_stricter(policy: ApprovalPolicy | None, other: ApprovalPolicy | None) -> bool:
+    """Return whether `policy` stops an execution that `other` allows, as by adding `requireDigest: true`."""
+    if policy is None:
+        return False
+    if other is None:
+        return True
+    covers_more_changes = other.destructive_only and not policy.destructive_only
+    adds_plan = policy.bind is ApprovalBinding.PLAN and other.bind is not ApprovalBinding.PLAN
+    adds_digest = policy.require_digest and not other.require_digest
+    return covers_more_changes or adds_plan or adds_digest
+
+
+def approval_stop(cause: Cause, text: str) -> Stop:
+    """Return a stop that the user can end with --approve."""
+    return Stop(cause, text, GrantedOptions(approval=True))
+
+
+def approve_option(unit: str, policy: ApprovalPolicy | None = None, digest: str | None = None) -> str:
+    """Format the --approve option, with a digest placeholder if the unit has `approval.bind: plan`."""
+    if digest is None and policy is not None and policy.bind is ApprovalBinding.PLAN:
+        digest = "<digest>"
+    return f"--approve {unit}" + (f"={digest}" if digest else "")

@@ -1,4 +1,8 @@
-"""Identify who gave an approval."""
+"""Identify who gave an approval, for the audit record and not for access control.
+
+`nyl reconcile --approve db` on a workstation records the Git user. `ApproverSources` takes the first of --approved-by,
+the Git user outside CI, and the answer of a lookup in CI. Without any of them, the approver is unverified.
+"""
 
 from collections.abc import Mapping
 from enum import StrEnum

@@ -24,8 +24,7 @@ the field with `attempts_of`, which ignores void attempts. These functions updat
     without_void_attempts   after a success
     without_attempts        to discard the attempts, as for `nyl recover --unchanged`
 
-In this module, `document` is a unit's desired document, and `observed` has its receipt and condition. A document has a
-`spec` as declared, and a `resolved_spec` with the values of its references. Its `uid` identifies the incarnation.
+A desired document has a `spec` as declared, and a `resolved_spec` with the values of its references.
 """
 
 from collections.abc import Iterable, Iterator
@@ -218,17 +217,17 @@ def with_teardown_copy(document: DesiredUnit, observed: ObservedUnit | None) -> 
     return replace(document, attempts=replace(attempts, versions=(*other_copies, copy_without_files)))
 
 
-def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
+def without_start(start: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document that replaces the start record of an execution which failed before its first effect.
 
-    The argument `started` is that start record, and not the flag `attempts.started`. `previous` and `observed` are the
-    unit's documents from before the execution. If it may have resources, that spec and its attempts are restored.
+    `previous` and `observed` are from before `start`. If the unit may have resources, that spec and its attempts are
+    restored.
     """
     if previous is None or not may_exist(previous, observed):
         # The unit has no resources, so it gives up its claims. None means that claims were not recorded at all.
-        no_claims: Claims | None = None if started.claims is None else {}
-        return replace(started, attempts=Attempts(started=False), claims=no_claims)
-    restored = _with_earlier_spec(earlier=previous, newest=started)
+        no_claims: Claims | None = None if start.claims is None else {}
+        return replace(start, attempts=Attempts(started=False), claims=no_claims)
+    restored = _with_earlier_spec(earlier=previous, newest=start)
     return with_known_attempts(restored, observed)
 
 

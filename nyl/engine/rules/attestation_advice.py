@@ -1,4 +1,9 @@
-"""Advise on a failed or pending attestation."""
+"""Warn about a failed or pending attestation, and say how to get a new result.
+
+If the test `qa` of `smoke` has failed, `failed_attestations` advises deploying a corrected version, or repeating the
+test. `retest_step` chooses the command for that: `nyl attest` if no driver reports the result (`external`),
+`nyl reconcile` if the next run repeats the test anyway (`is_due`), and otherwise `nyl verify` or --reapply.
+"""
 
 from collections.abc import Collection, Iterable, Iterator
 
@@ -7,6 +12,74 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Phrase, Sentence, command, preview_command
 from nyl.engine.model.results import AttestationReport, AttestationStatus, UnitReport
 from nyl.project.units import UnitAddress
+
+
+def failed_attestations(
+    environment: str,
+    attestations: Iterable[AttestationReport],
+    units: Iterable[UnitReport],
+    verified: Collection[tuple[str, str]] = (),
+    *,
+    in_preview: bool = False,
+) -> Iterator[Diagnostic]:
+    """Yield a warning for each failed attestation of an environment (`attestations`) and of its `units`.
+
+    The `(unit, name)` pairs in `verified`, such as those that `nyl verify` just tested, are reported as errors instead.
+    """
+    reports_by_unit: list[tuple[str | None, Iterable[AttestationReport]]] = [(None, attestations)]
+    reports_by_unit += [(each.unit, each.attestations) for each in units]
+    for unit, reports in reports_by_unit:
+        for report in reports:
+            if report.status is not AttestationStatus.FAIL:
+                continue
+            subject = f"unit {unit}" if unit else f"environment {environment}"
+            yield Diagnostic(
+                Code.ATTESTATION_FAILED,
+                f"attestation {report.name} of {subject} failed" + (f": {report.reason}" if report.reason else ""),
+                _failed_attestation_fix(environment, unit, report, in_preview=in_preview),
+                Severity.ERROR if (unit, report.name) in verified else Severity.WARNING,
+                environment,
+                unit,
+            )
+
+
+def _failed_attestation_fix(environment: str, unit: str | None, report: AttestationReport, *, in_preview: bool) -> str:
+    """Return the fix for a unit's attestation, or for the environment's if `unit` is None."""
+    retest = retest_step(environment, unit, report)
+    if unit is None or report.external:
+        return Sentence("deploy a corrected version, or fix the cause and run ", retest)
+    if report.is_due:
+        return Sentence("run ", retest, ", which repeats the test")
+    if in_preview:
+        return preview_retest(environment, report.status)
+    return Sentence("deploy a corrected version; to repeat the test without a change, run ", retest)
+
+
+def outdated_attestations(environment: str, unit: UnitReport, *, in_preview: bool = False) -> Iterator[Diagnostic]:
+    """Yield a warning for each of a unit's passes that stopped counting because a dependency ran after it."""
+    for report in unit.attestations:
+        if report.status is AttestationStatus.PENDING and report.outdated_by:
+            message = f"attestation {report.name} of unit {unit.unit} is pending because {report.reason}"
+            fix = _outdated_attestation_fix(environment, unit.unit, report, in_preview=in_preview)
+            yield Diagnostic(Code.ATTESTATION_PENDING, message, fix, Severity.WARNING, environment, unit.unit)
+
+
+def _outdated_attestation_fix(environment: str, unit: str, report: AttestationReport, *, in_preview: bool) -> str:
+    if in_preview and not (report.external or report.is_due):
+        return preview_retest(environment, report.status)
+    action = "test the unit again, then run " if report.external else "to repeat the test, run "
+    advice = rerun_advice(report)
+    return Sentence(action, retest_step(environment, unit, report), f"; {advice}" if advice else "")
+
+
+def retest_step(environment: str, unit: str | None, report: AttestationReport) -> str:
+    """Name the command that records a new result for an attestation of a unit, or of the environment."""
+    if unit is None or report.external:
+        option = f" --unit {unit}" if unit else ""
+        return f"`nyl attest -e {environment}{option} --name {report.name} --result pass`"
+    if report.is_due:
+        return Sentence(command("reconcile", environment))
+    return driver_retest_commands(environment, unit, verifiable=report.verifiable, needs_approval=report.needs_approval)
 
 
 def driver_retest_commands(
@@ -19,16 +92,6 @@ def driver_retest_commands(
     if not verifiable:
         return Sentence(reapply)
     return Sentence(command("verify", environment), ", or ", reapply, " if only an execution reports it")
-
-
-def retest_step(environment: str, unit: str | None, report: AttestationReport) -> str:
-    """Name the command that records a new result for an attestation of a unit, or of the environment."""
-    if unit is None or report.external:
-        option = f" --unit {unit}" if unit else ""
-        return f"`nyl attest -e {environment}{option} --name {report.name} --result pass`"
-    if report.is_due:  # the next reconcile repeats the test anyway
-        return Sentence(command("reconcile", environment))
-    return driver_retest_commands(environment, unit, verifiable=report.verifiable, needs_approval=report.needs_approval)
 
 
 def preview_retest(preview: str, status: AttestationStatus) -> str:
@@ -69,61 +132,3 @@ def unmet_remedy(report: AttestationReport, producer: UnitAddress, environment: 
     repair = f"fix {producer} and " if report.status is AttestationStatus.FAIL else ""
     retest = retest_step(producer.environment or environment, producer.unit, report)
     return Sentence(f"{repair}record a pass with ", retest)
-
-
-def failed_attestations(
-    environment: str,
-    attestations: Iterable[AttestationReport],
-    units: Iterable[UnitReport],
-    verified: Collection[tuple[str, str]] = (),
-    *,
-    in_preview: bool = False,
-) -> Iterator[Diagnostic]:
-    """Yield a warning for each failed attestation of an environment (`attestations`) and of its `units`.
-
-    The `(unit, name)` pairs in `verified`, such as those that `nyl verify` just tested, are reported as errors instead.
-    """
-    reports_by_unit: list[tuple[str | None, Iterable[AttestationReport]]] = [(None, attestations)]
-    reports_by_unit += [(row.unit, row.attestations) for row in units]
-    for unit, reports in reports_by_unit:
-        for report in reports:
-            if report.status is not AttestationStatus.FAIL:
-                continue
-            subject = f"unit {unit}" if unit else f"environment {environment}"
-            yield Diagnostic(
-                Code.ATTESTATION_FAILED,
-                f"attestation {report.name} of {subject} failed" + (f": {report.reason}" if report.reason else ""),
-                _failed_attestation_fix(environment, unit, report, in_preview=in_preview),
-                Severity.ERROR if (unit, report.name) in verified else Severity.WARNING,
-                environment,
-                unit,
-            )
-
-
-def outdated_attestations(environment: str, unit: UnitReport, *, in_preview: bool = False) -> Iterator[Diagnostic]:
-    """Yield a warning for each of a unit's passes that stopped counting because a dependency ran after it."""
-    for report in unit.attestations:
-        if report.status is AttestationStatus.PENDING and report.outdated_by:
-            message = f"attestation {report.name} of unit {unit.unit} is pending because {report.reason}"
-            fix = _outdated_attestation_fix(environment, unit.unit, report, in_preview=in_preview)
-            yield Diagnostic(Code.ATTESTATION_PENDING, message, fix, Severity.WARNING, environment, unit.unit)
-
-
-def _outdated_attestation_fix(environment: str, unit: str, report: AttestationReport, *, in_preview: bool) -> str:
-    if in_preview and not (report.external or report.is_due):
-        return preview_retest(environment, report.status)
-    action = "test the unit again, then run " if report.external else "to repeat the test, run "
-    advice = rerun_advice(report)
-    return Sentence(action, retest_step(environment, unit, report), f"; {advice}" if advice else "")
-
-
-def _failed_attestation_fix(environment: str, unit: str | None, report: AttestationReport, *, in_preview: bool) -> str:
-    """Return the fix for a unit's attestation, or for the environment's if `unit` is None."""
-    retest = retest_step(environment, unit, report)
-    if unit is None or report.external:  # only `nyl attest` records these
-        return Sentence("deploy a corrected version, or fix the cause and run ", retest)
-    if report.is_due:  # the next reconcile repeats the test anyway
-        return Sentence("run ", retest, ", which repeats the test")
-    if in_preview:
-        return preview_retest(environment, report.status)
-    return Sentence("deploy a corrected version; to repeat the test without a change, run ", retest)

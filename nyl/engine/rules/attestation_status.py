@@ -1,4 +1,11 @@
-"""Report the status of stored attestations."""
+"""Report whether each stored attestation has passed, has failed or is pending.
+
+If `smoke` declares `qa`, and `web` has run since it passed, `unit_attestation_reports` returns `qa` as pending,
+"because web ran after its pass". `environment_attestation_reports` does the same for an environment's attestations.
+
+A stored result counts only for its *subject*: the unit's receipt, or all the receipts of the environment. A unit's
+driver reports its results, except for the *external* ones, which `nyl attest` records.
+"""
 
 from collections.abc import Collection, Iterable, Mapping
 
@@ -29,6 +36,20 @@ def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[Attest
     document = document_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
     declared = declared_statuses(desired.spec, document, desired.unit.kind) if desired else ()
     return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
+
+
+def environment_attestation_reports(
+    snapshot: StateSnapshot, names: tuple[str, ...] | None = None
+) -> tuple[AttestationReport, ...]:
+    """Return the status of an environment's own attestations. `names` defaults to those that it declares."""
+    if names is None:
+        names = environment_names(snapshot.environment_record)
+    record = snapshot.environment_record
+    subject = None
+    if names and record and (receipts := receipts_digest(snapshot.observed, record.ownership)):
+        subject = Subject(receipts=receipts)
+    results = results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject)
+    return attestation_reports(names, results, external=names)
 
 
 def declared_statuses(spec: Data, document: Attestations | None, kind: str = "") -> tuple[AttestationReport, ...]:
@@ -74,20 +95,6 @@ def undeclared_reports(latest: ObservedUnit | None, snapshot: StateSnapshot) -> 
         for name, result in observation.data.items()
         if result in tuple(AttestationResult)
     )
-
-
-def environment_attestation_reports(
-    snapshot: StateSnapshot, names: tuple[str, ...] | None = None
-) -> tuple[AttestationReport, ...]:
-    """Return the status of an environment's own attestations. `names` defaults to those that it declares."""
-    if names is None:
-        names = environment_names(snapshot.environment_record)
-    record = snapshot.environment_record
-    subject = None
-    if names and record and (receipts := receipts_digest(snapshot.observed, record.ownership)):
-        subject = Subject(receipts=receipts)
-    results = results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject)
-    return attestation_reports(names, results, external=names)
 
 
 def environment_names(record: EnvironmentRecord | None) -> tuple[str, ...]:

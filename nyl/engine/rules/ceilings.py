@@ -1,4 +1,17 @@
-"""Compare a fresh plan with the reviewed one."""
+"""Compare a unit's fresh plan with its *ceiling*, the reviewed plan that it must not exceed.
+
+If the reviewed plan resizes `db`, and the fresh one also deletes a disk, `describe_excess` returns "it would also
+delete ...". A plan with the reviewed digest has no excess. Any other is compared in as much detail as both plans have:
+
+    Both plans have                The fresh plan may have
+    actions and attribute values   the reviewed actions, with the reviewed values, or any where those were unknown
+    only actions                   the reviewed actions, but no change at all if a digest was reviewed
+    no list of actions             anything, unless a digest or an action was reviewed
+
+A secret in an address or an attribute's name is *masked*, as in `disk.data["***"]`. In another plan, the same text
+could mean another object, so it matches only if the whole plan is unchanged. The exception is an address with a suffix
+that identifies it, as in `disk.data["***"] (5f0c2a91)`.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -9,14 +22,7 @@ from nyl.core.canonical import keyed_digest
 from nyl.core.masking import MASK
 from nyl.core.pointers import field_path, with_parents
 from nyl.core.text import enumerated
-from nyl.units.outcomes import (
-    NO_VALUE,
-    UNKNOWN_VALUE,
-    Planned,
-    ResourceAction,
-    ResourceChange,
-    ResourceValues,
-)
+from nyl.units.outcomes import NO_VALUE, UNKNOWN_VALUE, Planned, ResourceAction, ResourceChange, ResourceValues
 
 _IN_PLACE = (ResourceAction.CREATE, ResourceAction.UPDATE)
 _NEW_OBJECT = (ResourceAction.CREATE, ResourceAction.REPLACE)
@@ -54,38 +60,9 @@ class Ceiling(Struct, frozen=True):
     """Whether a digest that CI copied from the plan as an approval need not match, because no person saw that plan."""
 
 
-def differing_attributes(planned: Planned, ceiling: Ceiling) -> tuple[str, ...]:
-    """Name the attributes whose new values differ from those in the plan file, such as `aws_instance.web.ami`.
-
-    Reports shorten the list, so an attribute's repetitions come last. Otherwise, the build times of many functions
-    could hide a changed image.
-    """
-    if not planned.outline:
-        return ()
-    occurrences = Counter[str]()
-    attributes = []
-    for address, pointers in _altered_attributes(planned, ceiling, ceiling.values).items():
-        occurrences.update(pointers)
-        attributes += [(occurrences[pointer], field_path(pointer, address)) for pointer in pointers]
-    return tuple(name for _, name in sorted(attributes))
-
-
-def guarded(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
-    """Return the changes that a person must see first: destructions, and one-time operations (Terraform `action`s)."""
-    return tuple(change for change in changes if change.is_destructive or change.action is ResourceAction.INVOKE)
-
-
-def _has_reviewed_digest(planned: Planned, ceiling: Ceiling) -> bool:
-    if ceiling.digest is None:
-        return False
-    # Earlier versions of nyl wrote digests that do not depend on the execution key, so also try adding the key.
-    reviewed = {ceiling.digest, keyed_digest(ceiling.digest, ceiling.key)}
-    return not reviewed.isdisjoint((planned.digest, planned.former_digest))
-
-
-def _describe_excess(planned: Planned, ceiling: Ceiling) -> str:
+def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
     """Describe how a plan exceeds the reviewed one, or return ""."""
-    if _has_reviewed_digest(planned, ceiling):
+    if has_reviewed_digest(planned, ceiling):
         return ""
     if ceiling.is_unplanned:
         listed = enumerated(guarded(planned.resources or ()) or planned.destructions or ())
@@ -102,26 +79,79 @@ def _describe_excess(planned: Planned, ceiling: Ceiling) -> str:
     return _describe_excess_by_action(planned.resources, ceiling)
 
 
+def has_reviewed_digest(planned: Planned, ceiling: Ceiling) -> bool:
+    """Return whether a plan is exactly the reviewed one."""
+    if ceiling.digest is None:
+        return False
+    # Earlier versions of nyl wrote digests that do not depend on the execution key, so also try adding the key.
+    reviewed = {ceiling.digest, keyed_digest(ceiling.digest, ceiling.key)}
+    return not reviewed.isdisjoint((planned.digest, planned.former_digest))
+
+
 def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceiling) -> str:
     """Describe the changes that were not reviewed, in a plan whose values are not compared."""
     if ceiling.ignores_updates:
         changes = [change for change in changes if not _is_in_place(change)]
-    if added := _describe_extra_changes(changes, ceiling.resources or ()):
+    if added := describe_extra_changes(changes, ceiling.resources or ()):
         return f"it would also {added}"
     # The plan lacks the reviewed digest, so the values of a remaining change may differ.
     return "the planned values changed" if ceiling.digest and changes else ""
 
 
-def _describe_excess_by_value(planned: Planned, ceiling: Ceiling, targets: ResourceValues) -> str:
-    """Describe the changes that were not reviewed, or that do not set the reviewed values, which are the `targets`."""
+def _describe_excess_by_value(planned: Planned, ceiling: Ceiling, reviewed: ResourceValues) -> str:
+    """Describe the changes that were not reviewed, or that do not set the reviewed values."""
     if ceiling.ignores_values:
-        targets = {address: _with_any_values(attributes) for address, attributes in targets.items()}
+        reviewed = {address: _with_any_values(attributes) for address, attributes in reviewed.items()}
     parts = list[str]()
-    if added := _describe_extra_changes(planned.resources or (), _reviewed_changes(planned, ceiling)):
+    if added := describe_extra_changes(planned.resources or (), _reviewed_changes(planned, ceiling)):
         parts.append(f"it would also {added}")
-    if altered := enumerated(_altered_attributes(planned, ceiling, targets)):
+    if altered := enumerated(altered_attributes(planned, ceiling, reviewed)):
         parts.append(f"the planned values changed for {altered}")
     return "; ".join(parts)
+
+
+def describe_extra_changes(changes: Iterable[ResourceChange], covered: Iterable[ResourceChange]) -> str:
+    """List the `changes` that are not `covered`, or return ""."""
+    known = set(covered)
+    extra = [change for change in changes if change not in known]
+    if any(map(_has_masked_address, extra)):
+        return f"{enumerated(extra)} (a review covers a masked address only if the whole plan is unchanged)"
+    return enumerated(extra)
+
+
+def altered_attributes(planned: Planned, ceiling: Ceiling, reviewed: ResourceValues | None) -> dict[str, list[str]]:
+    """Return the attributes of the reviewed changes that do not get their reviewed values, by address."""
+    if reviewed is None or planned.values is None or ceiling.ignores_updates:
+        return {}
+    created = _created_addresses(ceiling)
+    altered = {}
+    for change in _reviewed_changes(planned, ceiling):
+        address = change.address
+        values = planned.values.get(address, {})
+        if pointers := list(_differing_pointers(values, reviewed.get(address, {}), is_new_object=address in created)):
+            altered[address] = pointers
+    return altered
+
+
+def differing_attributes(planned: Planned, ceiling: Ceiling) -> tuple[str, ...]:
+    """Name the attributes whose new values differ from those in the plan file, such as `aws_instance.web.ami`.
+
+    Reports shorten the list, so an attribute's repetitions come last. Otherwise, the build times of many functions
+    could hide a changed image.
+    """
+    if not planned.outline:
+        return ()
+    occurrences = Counter[str]()
+    attributes = []
+    for address, pointers in altered_attributes(planned, ceiling, ceiling.values).items():
+        occurrences.update(pointers)
+        attributes += [(occurrences[pointer], field_path(pointer, address)) for pointer in pointers]
+    return tuple(name for _, name in sorted(attributes))
+
+
+def guarded(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
+    """Return the changes that a person must see first: destructions, and one-time operations (Terraform `action`s)."""
+    return tuple(change for change in changes if change.is_destructive or change.action is ResourceAction.INVOKE)
 
 
 def _with_any_values(attributes: Mapping[str, str]) -> dict[str, str]:
@@ -146,20 +176,6 @@ def _created_addresses(ceiling: Ceiling) -> set[str]:
     return {change.address for change in ceiling.resources or () if change.action in _NEW_OBJECT}
 
 
-def _altered_attributes(planned: Planned, ceiling: Ceiling, targets: ResourceValues | None) -> dict[str, list[str]]:
-    """Return the attributes of the reviewed changes that do not get their target values, by address."""
-    if targets is None or planned.values is None or ceiling.ignores_updates:
-        return {}
-    created = _created_addresses(ceiling)
-    altered = {}
-    for change in _reviewed_changes(planned, ceiling):
-        address = change.address
-        values = planned.values.get(address, {})
-        if pointers := list(_pointers_off_target(values, targets.get(address, {}), is_new_object=address in created)):
-            altered[address] = pointers
-    return altered
-
-
 def _is_in_place(change: ResourceChange) -> bool:
     """Return whether a change is a creation, an update, or a routine replacement, which counts as an update."""
     return change.action in _IN_PLACE or change.routine
@@ -170,23 +186,15 @@ def _has_masked_address(change: ResourceChange) -> bool:
     return bool(change.plan)
 
 
-def _pointers_off_target(
-    values: Mapping[str, str], targets: Mapping[str, str], *, is_new_object: bool
+def _differing_pointers(
+    values: Mapping[str, str], reviewed: Mapping[str, str], *, is_new_object: bool
 ) -> Iterator[str]:
     """Yield the JSON pointers of the attributes that differ from the review, unless it showed them as unknown."""
     for pointer, value in values.items():
         # The plan of a new object lists all its attributes, so any other one was reviewed as having no value.
-        target = targets.get(pointer, NO_VALUE if is_new_object else None)
-        if value == target:
+        expected = reviewed.get(pointer, NO_VALUE if is_new_object else None)
+        if value == expected:
             continue
-        was_unknown = any(targets.get(each) == UNKNOWN_VALUE for each in with_parents(pointer))
+        was_unknown = any(reviewed.get(each) == UNKNOWN_VALUE for each in with_parents(pointer))
         if not was_unknown:
             yield pointer
-
-
-def _describe_extra_changes(changes: Iterable[ResourceChange], covered: Iterable[ResourceChange]) -> str:
-    known = set(covered)
-    extra = [change for change in changes if change not in known]
-    if any(map(_has_masked_address, extra)):
-        return f"{enumerated(extra)} (a review covers a masked address only if the whole plan is unchanged)"
-    return enumerated(extra)

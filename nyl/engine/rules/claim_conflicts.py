@@ -1,4 +1,18 @@
-"""Reject the use of another unit's resources."""
+"""Reject the execution or teardown of a unit that claims another unit's resource.
+
+If `dev/db` has applied a Terraform state, and `prod/db` has the same backend key, `execution_error` rejects `prod/db`.
+
+    On validation         `duplicate_errors`: two units declare the same resource.
+    Before an execution   `execution_error`: another unit owns the resource.
+                          `adoption_error`: it already exists, and another unit declares it too.
+    Before a teardown     `teardown_error`: another unit owns or declares it.
+                          `successor_error`: a new unit may be the same unit under another name.
+    Before either         `preview_adoption_error`: a preview would use resources that it did not create.
+
+The checks compare the claims that a unit has recorded (`unit.claims`), is about to use (`wanted`), or sees at run time
+(`found`) with those of the units in any environment's state (`owners`) or in a commit (`declared`). A claim is
+*established* if its resource is known to have existed, and is otherwise only *reserved*.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -12,9 +26,9 @@ from nyl.engine.rules.claims import (
     Claimant,
     ClaimIndex,
     Declarations,
-    _error,
-    _forget_command,
+    claim_error,
     established,
+    forget_command,
     shared_resource,
 )
 from nyl.state.model.documents import Claims
@@ -51,22 +65,7 @@ def duplicate_error(unit: Claimant, others: Iterable[Claimant]) -> NylError | No
     fix = _separation_advice(unit)
     if unit.environment != other.environment:
         fix += "; if the environments share the resource, keep it and deploy it from only one of them"
-    return _error(unit, f"Units {unit} and {other} both claim {resource}.", fix)
-
-
-def dropped_claims_warning(unit: Claimant, dropped: Sequence[str]) -> Diagnostic | None:
-    """Warn about the resources of a recorded script that no declaration claims any longer."""
-    if not dropped:
-        return None
-    return Diagnostic(
-        Code.TEARDOWN_INCOMPLETE,
-        f"unit {unit.name} of {unit.environment} no longer claims {enumerated(dropped)}, which nyl leaves in place",
-        "if the unit now manages another resource, delete the old one manually once it is no longer needed",
-        Severity.WARNING,
-        unit.environment,
-        unit.name,
-        unit.location,
-    )
+    return claim_error(unit, f"Units {unit} and {other} both claim {resource}.", fix)
 
 
 def execution_error(
@@ -94,17 +93,9 @@ def execution_error(
         fix = SEPARATE_PREVIEW  # a preview must never take over another environment's resources
     else:
         fix = _ownership_fix(unit, owner, declared or {})
-    error = _error(unit, message, fix)
+    error = claim_error(unit, message, fix)
     error.diagnostic = replace(error.diagnostic, related=owner.address)
     return error
-
-
-def _ownership_fix(unit: Claimant, owner: Claimant, declared: Declarations) -> str:
-    # Two environments that both select a unit need separate resources, not a move.
-    stays_in_other_environment = owner.environment != unit.environment and owner.declaration in declared
-    rename = "" if stays_in_other_environment else _rename_advice(owner, unit)
-    # The hand-over makes nyl forget the owner. That is wrong for separate units, so it is suggested last.
-    return Sentence(rename, f"if the units are separate, {_separation_advice(unit)}; ", _hand_over_advice(owner))
 
 
 def adoption_error(unit: Claimant, found: Claims, declared: Iterable[Claimant]) -> NylError | None:
@@ -131,7 +122,7 @@ def preview_adoption_error(unit: Claimant, found: Claims) -> NylError | None:
     if not adopts_existing_resources:
         return None
     message = f"Unit {unit} claims {', '.join(found)}, which has resources that this preview did not create."
-    return _error(unit, message, SEPARATE_PREVIEW)
+    return claim_error(unit, message, SEPARATE_PREVIEW)
 
 
 def teardown_error(
@@ -145,18 +136,11 @@ def teardown_error(
     message = f"Tearing down {unit.kind} unit {unit} would destroy {resource}, but {user.kind} unit {user} uses it."
     if in_preview and user.environment != unit.environment:
         forget = command("state forget", unit.environment, unit=unit.name)
-        return _error(unit, message, Sentence("delete the unit's other resources manually, then run ", forget))
+        return claim_error(unit, message, Sentence("delete the unit's other resources manually, then run ", forget))
     if _changes_kind(unit, user):
-        return _error(unit, message, _transfer_advice(unit, user))
+        return claim_error(unit, message, _transfer_advice(unit, user))
     fix = Sentence(_transfer_advice(unit, user), f"; to destroy the resources, remove {user.name} first")
-    return _error(unit, message, fix)
-
-
-def with_reconcile_fix(unit: Claimant, conflict: NylError) -> NylError:
-    """Advise a reconcile if a teardown conflicts only because the commit that moved the unit is not deployed yet."""
-    reconcile = command("reconcile", unit.environment)
-    fix = Sentence("run ", reconcile, f" to deploy the commit that moved {unit.name}, then repeat the teardown")
-    return _error(unit, conflict.diagnostic.message, fix)
+    return claim_error(unit, message, fix)
 
 
 def successor_error(
@@ -171,7 +155,7 @@ def successor_error(
     if successor is None:
         return None
     message = f"The new unit {successor} has not run yet and may use the resources of unit {unit}."
-    return _error(unit, message, _successor_fix(unit, successor))
+    return claim_error(unit, message, _successor_fix(unit, successor))
 
 
 def _find_successor(
@@ -221,22 +205,36 @@ def unproven_units(
 def unknown_claims_error(unit: Claimant, new: Claimant, cause: str) -> NylError:
     """Reject a teardown while the claims of a new unit cannot be read."""
     message = f"Cannot check whether the new unit {new} uses the resources of unit {unit}: {cause.rstrip('.')}."
-    return _error(unit, message, _successor_fix(unit, new))
-
-
-def _successor_fix(unit: Claimant, successor: Claimant) -> str:
-    return Sentence(
-        _transfer_advice(unit, successor),
-        f"; if the units are unrelated, reconcile {successor.name} first or run ",
-        command("teardown", unit.environment, unit=unit.name),
-    )
+    return claim_error(unit, message, _successor_fix(unit, new))
 
 
 def unreadable_error(unit: Claimant, environment: str, cause: NylError) -> NylError:
     """Reject a unit with claims while another environment's claims cannot be read."""
     message = f"Cannot check whether environment {environment} owns the resources of unit {unit}."
     fix = Sentence(f"restore access to the state of {environment}: ", cause.diagnostic.fix)
-    return _error(unit, f"{message} {cause.diagnostic.message}", fix)
+    return claim_error(unit, f"{message} {cause.diagnostic.message}", fix)
+
+
+def dropped_claims_warning(unit: Claimant, dropped: Sequence[str]) -> Diagnostic | None:
+    """Warn about the resources of a recorded script that no declaration claims any longer."""
+    if not dropped:
+        return None
+    return Diagnostic(
+        Code.TEARDOWN_INCOMPLETE,
+        f"unit {unit.name} of {unit.environment} no longer claims {enumerated(dropped)}, which nyl leaves in place",
+        "if the unit now manages another resource, delete the old one manually once it is no longer needed",
+        Severity.WARNING,
+        unit.environment,
+        unit.name,
+        unit.location,
+    )
+
+
+def with_reconcile_fix(unit: Claimant, conflict: NylError) -> NylError:
+    """Advise a reconcile if a teardown conflicts only because the commit that moved the unit is not deployed yet."""
+    reconcile = command("reconcile", unit.environment)
+    fix = Sentence("run ", reconcile, f" to deploy the commit that moved {unit.name}, then repeat the teardown")
+    return claim_error(unit, conflict.diagnostic.message, fix)
 
 
 def _has_had_resources(unit: Claimant) -> bool:
@@ -249,6 +247,22 @@ def _first_conflict(unit: Claimant, others: Iterable[Claimant]) -> tuple[Claiman
         if resource and not unit.is_same_unit(other):
             return other, resource
     return None
+
+
+def _ownership_fix(unit: Claimant, owner: Claimant, declared: Declarations) -> str:
+    # Two environments that both select a unit need separate resources, not a move.
+    stays_in_other_environment = owner.environment != unit.environment and owner.declaration in declared
+    rename = "" if stays_in_other_environment else _rename_advice(owner, unit)
+    # The hand-over makes nyl forget the owner. That is wrong for separate units, so it is suggested last.
+    return Sentence(rename, f"if the units are separate, {_separation_advice(unit)}; ", _hand_over_advice(owner))
+
+
+def _successor_fix(unit: Claimant, successor: Claimant) -> str:
+    return Sentence(
+        _transfer_advice(unit, successor),
+        f"; if the units are unrelated, reconcile {successor.name} first or run ",
+        command("teardown", unit.environment, unit=unit.name),
+    )
 
 
 def _separation_advice(unit: Claimant) -> str:
@@ -308,5 +322,5 @@ def move_steps(unit: str, old: str, new: str) -> str:
 
 def _hand_over_advice(old: Claimant) -> str:
     return Sentence(
-        "to hand the resources over, run ", _forget_command(old), " once a reconcile has recorded that unit as leaving"
+        "to hand the resources over, run ", forget_command(old), " once a reconcile has recorded that unit as leaving"
     )

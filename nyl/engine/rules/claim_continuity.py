@@ -1,15 +1,20 @@
-"""Reject a unit that no longer finds its resources."""
+"""Reject a unit that no longer finds the resources that it applied, because it would create them again.
+
+Suppose that `db` has recorded the claim `{"s3://a/db": "lineage 4f2a, serial 5"}`. The lineage is the *instance id*
+of its Terraform state, and the *serial* increases with each change. Before `db` runs, its driver reports what it has
+`found`. `continuity_error` accepts that lineage at any location, but not another lineage, none, or a lower serial.
+"""
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Sentence
-from nyl.engine.rules.claims import Claimant, _error, _forget_command, _instances, established
+from nyl.engine.rules.claims import Claimant, claim_error, established, forget_command, instance_ids
 from nyl.state.model.documents import Claims
 from nyl.units.claims import split_serial
 
 
 def continuity_error(unit: Claimant, found: Claims) -> NylError | None:
-    """Reject a unit that no longer finds the resources that it applied, as after an edit of its backend."""
+    """Return NYL-RESOURCE-CHANGED if a recorded resource is missing or older, as after an edit of the backend."""
     if unit.is_script:  # it cannot report whether its resources exist
         return None
     if error := _older_copy_error(unit, found):
@@ -18,7 +23,7 @@ def continuity_error(unit: Claimant, found: Claims) -> NylError | None:
     # An older nyl release applied the unit without recording claims. Its configured resources must at least exist.
     if unit.claims is None and unit.applied:
         expected = dict.fromkeys(found, None)
-    for resource, instance in _instances(expected).items():
+    for resource, instance in instance_ids(expected).items():
         if not _is_found(resource, instance, found):
             return _changed_error(unit, resource, instance, found)
     return None
@@ -26,7 +31,7 @@ def continuity_error(unit: Claimant, found: Claims) -> NylError | None:
 
 def _is_found(resource: str, instance: str | None, found: Claims) -> bool:
     # A moved resource keeps its instance id, so it may be found under any name.
-    if instance in _instances(found).values():
+    if instance in instance_ids(found).values():
         return True
     # Without a recorded id, any resource that exists under the same name is accepted.
     return instance is None and bool(found.get(resource))
@@ -36,7 +41,7 @@ def _changed_error(unit: Claimant, resource: str, instance: str | None, found: C
     """Describe what a unit found in place of a resource that it applied."""
     if resource in found:
         is_replaced = bool(found[resource])
-        problem = f"now finds {_instances(found)[resource]} there" if is_replaced else "it no longer exists"
+        problem = f"now finds {instance_ids(found)[resource]} there" if is_replaced else "it no longer exists"
         remedy = "restore it from a backup, or run nyl where it is available"
     else:
         problem = f"is now configured for {', '.join(found) or 'an empty location'}"
@@ -51,9 +56,9 @@ def _changed_error(unit: Claimant, resource: str, instance: str | None, found: C
     applied_to = f"{resource} ({instance})" if instance else resource
     message = f"Unit {unit} was applied to {applied_to}, but {problem}."
     fix = Sentence(
-        remedy, "; to accept the change and stop tracking the old resource, run ", _forget_command(unit, claims=True)
+        remedy, "; to accept the change and stop tracking the old resource, run ", forget_command(unit, claims=True)
     )
-    return _error(unit, message, fix, Code.RESOURCE_CHANGED)
+    return claim_error(unit, message, fix, Code.RESOURCE_CHANGED)
 
 
 def _older_copy_error(unit: Claimant, found: Claims) -> NylError | None:
@@ -72,7 +77,7 @@ def _older_copy_error(unit: Claimant, found: Claims) -> NylError | None:
         fix = Sentence(
             "restore the latest version of the state, or the backend configuration that refers to it; if you "
             "restored the older version deliberately, run ",
-            _forget_command(unit, claims=True),
+            forget_command(unit, claims=True),
         )
-        return _error(unit, message, fix, Code.RESOURCE_CHANGED)
+        return claim_error(unit, message, fix, Code.RESOURCE_CHANGED)
     return None

@@ -1,4 +1,8 @@
-"""Read what dead runs recorded about each unit."""
+"""Read what dead runs have recorded about each unit, in the order in which they ran.
+
+Suppose that run A deployed `db` and was killed, and so was run B while it executed `db` again. `inherited_entries`
+returns two entries for `db`: that of B, with only a start record, and then that of A, with a checkpoint.
+"""
 
 from collections.abc import Iterable, Mapping
 from enum import Enum
@@ -111,31 +115,6 @@ def is_success(checkpoint: Checkpoint) -> bool:
     return checkpoint.work is Work.EXECUTION and observed.receipt is not None and observed.condition is None
 
 
-def _with_newer_entry(entries: tuple[DeadRunEntry, ...], entry: DeadRunEntry) -> tuple[DeadRunEntry, ...]:
-    """Put `entry` first, unless it is a --local attempt that changed nothing and would hide an earlier entry.
-
-    Suppose that a person deploys a fix with --local, and a second local run fails on a typo. The fix is still live, so
-    its entry must decide whether the unit conflicts with the remote's state or commit. A run on the remote has already
-    made that comparison when it took over, so its failure does take precedence.
-    """
-    failure = entry.failure_before_effects
-    if failure is None or not entry.is_local or not entries:
-        return (entry, *entries)
-    previous, *earlier = entries
-    if previous.is_local and failure.work is Work.EXECUTION:
-        previous = replace(previous, attempted_keys=previous.attempted_keys | {failure.execution_key})
-    return (_with_repair_of(entry, previous), *earlier)
-
-
-def _with_repair_of(newer: DeadRunEntry, entry: DeadRunEntry) -> DeadRunEntry:
-    """Copy a newer entry's repair. After `nyl exec --local`, that entry has both the repair and the last failure."""
-    repair = newer.checkpoint.observed.repair if newer.checkpoint else None
-    if repair is None or entry.checkpoint is None:
-        return entry
-    observed = replace(entry.checkpoint.observed, repair=repair)
-    return replace(entry, checkpoint=replace(entry.checkpoint, observed=observed))
-
-
 def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry:
     executing_key = ref.record.executing.get(unit)
     document = ref.desired.get(unit)
@@ -165,3 +144,28 @@ def _dead_run_cause(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
         return DeadRunCause.BROKEN
     # The cause is shown only for a unit that was still executing. If the run finished anyway, it counts as cancelled.
     return DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED
+
+
+def _with_newer_entry(entries: tuple[DeadRunEntry, ...], entry: DeadRunEntry) -> tuple[DeadRunEntry, ...]:
+    """Put `entry` first, unless it is a --local attempt that changed nothing and would hide an earlier entry.
+
+    Suppose that a person deploys a fix with --local, and a second local run fails on a typo. The fix is still live, so
+    its entry must decide whether the unit conflicts with the remote's state or commit. A run on the remote has already
+    made that comparison when it took over, so its failure does take precedence.
+    """
+    failure = entry.failure_before_effects
+    if failure is None or not entry.is_local or not entries:
+        return (entry, *entries)
+    previous, *earlier = entries
+    if previous.is_local and failure.work is Work.EXECUTION:
+        previous = replace(previous, attempted_keys=previous.attempted_keys | {failure.execution_key})
+    return (_with_repair_of(entry, previous), *earlier)
+
+
+def _with_repair_of(newer: DeadRunEntry, entry: DeadRunEntry) -> DeadRunEntry:
+    """Copy a newer entry's repair. After `nyl exec --local`, that entry has both the repair and the last failure."""
+    repair = newer.checkpoint.observed.repair if newer.checkpoint else None
+    if repair is None or entry.checkpoint is None:
+        return entry
+    observed = replace(entry.checkpoint.observed, repair=repair)
+    return replace(entry, checkpoint=replace(entry.checkpoint, observed=observed))

@@ -1,31 +1,17 @@
-"""Decide whether a unit runs.
+"""Decide whether a unit has work, from its execution key, its receipt and its condition.
 
-If you edit one of a unit's files, its execution key no longer matches its receipt, and `decide` makes it ready. It
-does the same after a retryable failure, or an interrupted execution that is safe to repeat. After any other failure or
-interruption, the unit waits for `nyl recover`, even if a later commit changes its key.
+If you edit one of a unit's files, its execution key no longer matches its receipt, and `decide` makes it ready:
 
-`engine/resolution/resolver.py` calls these rules in order. Steps 2 to 5 can run a unit whose receipt is current:
+    State of the unit                          Status
+    the receipt has the present key            CURRENT, or READY if an unfinished execution may have changed it since
+    no receipt, or one with another key        READY
+    failed                                     READY if the failure is retryable, and otherwise FAILED
+    uncertain                                  READY if it is safe to repeat or to inspect, and otherwise UNCERTAIN
 
-1. `decide` compares the key with the receipt, and handles failures and interruptions.
-2. `decide_rerun` runs the unit after a dependency with `rerun: true`.
-3. `decide_rotation` runs it for a rotated secret.
-4. `permit` runs it for --reapply, for drift or after `nyl exec`, and decides whether any execution needs an approval.
-5. `retests.py` runs it to repeat an outdated test.
+A FAILED or UNCERTAIN unit waits for `nyl recover`, even if a later commit changes its key.
 
-Some changes do not run a unit:
-
-* A rollback skips a *forward-only* unit, such as a migration with `forwardOnly: true`. `forward_only_commit` returns
-  the commit that it must not go behind, and `decide_kept` keeps it there.
-* Marking a recorded output as sensitive does not rerun a unit that is unsafe to repeat; see `key_for_receipt`.
-  `without_sensitive_values` removes the value from its receipt instead.
-
-"Repair" has two meanings. A *drift repair* runs a unit to undo its drift. The type `Repair` and the fields `repair` and
-`repaired` instead record that a person changed a unit manually with `nyl exec`.
-
-A *fingerprint* is the part of an execution key that takes a command or a rendering to compute. Without it, the key is
-unknown, and `decide_unevaluated` and `permit_unevaluated` apply instead of `decide` and `permit`.
-
-See docs/concepts/how-nyl-works.md, docs/guide/approvals.md and docs/operations/drift.md.
+After `decide`, `decide_rerun` and `decide_rotation` can make a current unit ready. `run_rules.permit` then applies the
+run's options and approvals. If the key is unknown, `decide_blocked` or `decide_unevaluated` replaces `decide`.
 """
 
 from collections.abc import Sequence
@@ -39,14 +25,7 @@ from nyl.core.text import enumerated
 from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, NOT_EVALUATED, Cause, GrantedOptions, Stop
 from nyl.engine.rules.dependency_runs import rerun_reason
 from nyl.engine.rules.permissions import Consent, Permission
-from nyl.state.model.documents import (
-    Condition,
-    ConditionState,
-    InputRecord,
-    ObservedUnit,
-    Receipt,
-    Work,
-)
+from nyl.state.model.documents import Condition, ConditionState, InputRecord, ObservedUnit, Receipt, Work
 from nyl.units.driver import RecoveryPolicy
 from nyl.units.outcomes import FailureCategory, InspectOutcome, NotApplied, Succeeded, Unknown
 
@@ -67,9 +46,9 @@ class DecisionStatus(Enum):
 class Decision(Struct, frozen=True):
     """A unit's status and the reason for it.
 
-    `decide` sets `recovering` and `inspecting` for an uncertain unit. `permit` adds the other flags. For example,
-    --reapply makes a current unit `READY`, with `forced` and `restores`. If the unit needs an approval, it is
-    `AWAITING_APPROVAL` instead, and also has a `stop`.
+    `decide` sets `recovering` and `inspecting` for an uncertain unit. `run_rules.permit` adds the other flags. For
+    example, --reapply makes a current unit `READY`, with `forced` and `restores`. If the unit needs an approval, it
+    is `AWAITING_APPROVAL` instead, and also has a `stop`.
     """
 
     status: DecisionStatus
@@ -92,8 +71,7 @@ class Decision(Struct, frozen=True):
     unsafe: bool = False
     """Whether a later execution may need an approval, such as a repeated test or the retry after an inspection.
 
-    It is set only for a current or `inspecting` unit. Unlike `Candidate.safe`, it also considers `spec.approval` and
-    `nyl exec`.
+    It is set only for a current or `inspecting` unit that is unsafe to repeat, has `spec.approval`, or had `nyl exec`.
     """
     approval: Consent | None = None
     """The --approve option that covers this execution, if any."""
@@ -115,9 +93,6 @@ class Decision(Struct, frozen=True):
         if self.status is DecisionStatus.AWAITING_APPROVAL:
             return self.drifted or self.repaired or self.forced
         return self.status in (DecisionStatus.CURRENT, DecisionStatus.HELD, DecisionStatus.DRIFTED)
-
-
-# Whether a unit has work
 
 
 def decide(
@@ -191,7 +166,7 @@ def rotation_reason(keys: Sequence[str]) -> str:
 
 
 def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) -> Decision:
-    """Decide for a unit whose execution key is unknown, because its fingerprint was not evaluated."""
+    """Decide for a unit whose execution key is unknown, because its `fingerprint` command or rendering did not run."""
     if observed is not None and observed.condition is not None:
         return _decide_condition(observed.condition, policy, inspected=None, key=None)
     if observed is None or observed.receipt is None:
@@ -206,7 +181,7 @@ def decide_blocked(why: str, observed: ObservedUnit | None, cause: Cause = Cause
         return blocked(cause, why)
     # "Blocked" would hide that an interrupted execution may have had effects.
     if condition.state is ConditionState.UNCERTAIN and condition.work is Work.EXECUTION:
-        return _uncertain(condition.reason)
+        return uncertain_decision(condition.reason)
     return blocked(cause, why)
 
 
@@ -261,6 +236,16 @@ def with_category(stop: Stop, category: str | None) -> Stop:
     )
 
 
+def uncertain_decision(reason: str) -> Decision:
+    """Return the decision for a unit that waits for `nyl recover`."""
+    return Decision(DecisionStatus.UNCERTAIN, reason, stop=Stop(Cause.UNCERTAIN, reason))
+
+
+def drifted_decision(reason: str, lifted_by: GrantedOptions) -> Decision:
+    """Return the decision for a unit whose drift only a run with the options `lifted_by` repairs."""
+    return Decision(DecisionStatus.DRIFTED, reason, drifted=True, stop=Stop(Cause.DRIFTED, reason, lifted_by))
+
+
 def _decide_condition(
     condition: Condition, policy: RecoveryPolicy, inspected: InspectOutcome | None, *, key: str | None
 ) -> Decision:
@@ -272,7 +257,7 @@ def _decide_condition(
         return Decision(DecisionStatus.FAILED, condition.reason, stop=stop)
     # The execution may have had effects. It runs again only if that is harmless, or an inspection found none.
     if condition.needs_operator:
-        return _uncertain(condition.reason)
+        return uncertain_decision(condition.reason)
     if policy is RecoveryPolicy.CONVERGE:
         return Decision(DecisionStatus.READY, f"uncertain, but safe to run again: {condition.reason}", recovering=True)
     if isinstance(inspected, NotApplied):
@@ -280,11 +265,11 @@ def _decide_condition(
         return Decision(DecisionStatus.READY, reason, recovering=True)
     if isinstance(inspected, Unknown):
         reason = f"{condition.reason}; an inspection could not determine its effects: {inspected.reason}"
-        return _uncertain(reason)
+        return uncertain_decision(reason)
     if policy is RecoveryPolicy.INSPECT:
         reason = f"uncertain, to be inspected first: {condition.reason}"
         return Decision(DecisionStatus.READY, reason, inspecting=True)
-    return _uncertain(condition.reason)
+    return uncertain_decision(condition.reason)
 
 
 def _retry_reason(condition: Condition, key: str | None) -> str:
@@ -295,11 +280,3 @@ def _retry_reason(condition: Condition, key: str | None) -> str:
     if condition.category == FailureCategory.POLICY:
         return Clauses(Phrase(reason, f"{condition.reason} in the last run"))
     return reason
-
-
-def _uncertain(reason: str) -> Decision:
-    return Decision(DecisionStatus.UNCERTAIN, reason, stop=Stop(Cause.UNCERTAIN, reason))
-
-
-def _drifted(reason: str, grant: GrantedOptions) -> Decision:
-    return Decision(DecisionStatus.DRIFTED, reason, drifted=True, stop=Stop(Cause.DRIFTED, reason, grant))

@@ -2,11 +2,10 @@
 
 Suppose that one commit gives `db` the `deletionPolicy` Retain, and the next deletes its file. nyl's state may still
 have the default, Teardown, because the environment skipped the first commit, or the unit was disabled or blocked. The
-policy therefore comes from the unit's newest *declaration*, its YAML document in the source history:
+policy therefore comes from the unit's newest declarations in the source history, which `lineage.py` finds:
 
-1. `find_lineage` searches the history for the newest declarations. Each merged branch can have its own.
-2. `decide_policy` reduces their policies to one.
-3. `RecordedKinds.leaving_effect` combines that policy with what the unit's driver can do.
+1. `decide_policy` reduces their policies to one. Each merged branch can have its own.
+2. `RecordedKinds.leaving_effect` combines that policy with what the unit's driver can do.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -171,7 +170,7 @@ def can_change_policy(document: DesiredUnit) -> bool:
 
     * The unit is a tombstone. The exception is a unit that a branch lacks but has not removed (`spared_since`).
     * The unit has no incarnation, because it has never run or was torn down.
-    * Its teardown was requested or has started (`is_permitted`).
+    * Its teardown was requested or has started.
     """
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None

@@ -1,4 +1,13 @@
-"""Run a consumer again after its producer has executed."""
+"""Run a consumer again if its producer has executed without a change of its execution key.
+
+Suppose that run 7 repairs the drift of `db`. Its key stays the same, and so does that of its consumer `app`. The inputs
+and the receipt of `app` therefore have `dependency_runs`, such as `{"db": RUN}`. `rerun_reason` compares the two.
+
+    Function that adds the IDs   Producers                                The consumer runs again after
+    with_dependency_runs         `dependsOn` entries with `rerun: true`   each execution
+    with_followed_runs           those whose resources it reads           an execution that may have changed an output
+                                                                          or replaced a resource
+"""
 
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -18,8 +27,7 @@ def with_dependency_runs(
 ) -> InputRecord:
     """Add to the inputs the ID of the run that last executed each dependency with `rerun: true`.
 
-    After a drift repair, --reapply or a recreation, a dependency has the same key but a new run ID. Run IDs differ
-    between environments, so they stay out of the consumer's key.
+    Run IDs differ between environments, so they stay out of the consumer's key.
     """
     runs = {str(address): run for address in rerun_dependencies(spec) if (run := followed_run(receipt_of(address)))}
     return structs.replace(inputs, dependency_runs=runs) if runs else inputs
@@ -38,7 +46,7 @@ def with_followed_runs(
 ) -> InputRecord:
     """Add to the inputs a run ID for each producer whose resources the unit reads, as with a Terraform remote state.
 
-    `key` and `receipt` belong to that consumer, called the *reader*. It runs again if its receipt lacks an added ID.
+    `key` and `receipt` belong to the reading unit. It runs again if its receipt lacks an added ID.
     """
     runs = {}
     for address, producer in producers.items():

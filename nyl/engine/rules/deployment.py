@@ -9,8 +9,9 @@ A unit can be behind in three ways:
 * *Undeployed*: it has been outdated ever since the latest promotion.
 * *Lagging*: it is not deployed at the environment's recorded commit, whether a promotion chose that commit or not.
 
-`is_failure` judges a unit in a command's report. The functions after it judge past runs by their *summary*, the results
-in the transition commit's message. They take one unit's `entry`, or all `results`. A *test* is an attestation.
+`settle` marks the environment as settled once all its units are current. `is_failure` judges a unit in a command's
+report. The functions after it judge past runs by their *summary*, the results in the transition commit's message. They
+take one unit's `entry`, or all `results`. A *test* is an attestation.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -22,9 +23,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationStatus, DeploymentProblem, Result, UnitReport
 from nyl.engine.rules.attestation_status import environment_attestation_reports, unit_attestation_reports
 from nyl.engine.rules.ledger import Ledger
-from nyl.state.model.attestations import (
-    receipts_digest,
-)
+from nyl.state.model.attestations import receipts_digest
 from nyl.state.model.documents import Condition, EnvironmentRecord, ObservedUnit, Settled, Work
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -88,6 +87,44 @@ def deployment_problem(snapshot: StateSnapshot) -> DeploymentProblem | None:
     if has_failed_unit or stored_failures(snapshot):  # failed attestations
         return DeploymentProblem.FAILED
     return DeploymentProblem.INCOMPLETE if record.undeployed_units else None
+
+
+def settle(
+    record: EnvironmentRecord, observed: Mapping[str, ObservedUnit], previous: Settled | None, now: Instant
+) -> Settled | None:
+    """Return the `settled` field of an environment whose units are all current, or None if one has no valid receipt.
+
+    The soak time counts from `Settled.since`, which is kept as long as the receipts stay the same.
+    """
+    receipts = receipts_digest(observed, record.ownership)
+    if receipts is None:
+        return None
+    if previous is not None and previous.receipts == receipts:
+        return replace(previous, source_commit=record.source_commit)
+    return Settled(record.source_commit, receipts, now)
+
+
+def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, settles: bool, writes: bool) -> bool:
+    """Return whether a reconcile that changes no desired unit must still write the environment's record.
+
+    It must if the new `record` differs from the `stored` one in a field that promotions read.
+
+    * `settles`: The run is allowed to mark the environment as settled. A run with --local, for example, is not.
+    * `writes`: The run has other changes, so it writes a state commit anyway.
+    """
+    if stored is None:
+        return settles or record.applied_promotion_sequence is not None
+    if settles and record.source_commit != stored.source_commit:
+        return True
+    if record.settled != stored.settled:
+        is_settled = record.settled is not None
+        # If the environment is no longer settled, that is recorded only along with other changes.
+        if is_settled or writes:
+            return True
+    # These fields record the last promotion that a run applied, and the units that have yet to run for it.
+    if record.applied_promotion_sequence != stored.applied_promotion_sequence:
+        return True
+    return (record.undeployed_units or ()) != (stored.undeployed_units or ())
 
 
 def stored_failures(snapshot: StateSnapshot) -> tuple[str, ...]:
@@ -172,41 +209,3 @@ def waiting_units(results: Results) -> set[str]:
     """Return the units that await approval and, unless something in the run failed, the blocked units."""
     waits = (Result.AWAITING_APPROVAL,) if has_failure(results) else _WAITS
     return {unit for unit, entry in results.items() if entry.get("result") in waits}
-
-
-def settle(
-    record: EnvironmentRecord, observed: Mapping[str, ObservedUnit], previous: Settled | None, now: Instant
-) -> Settled | None:
-    """Return the `settled` field of an environment whose units are all current, or None if one has no valid receipt.
-
-    The soak time counts from `Settled.since`, which is kept as long as the receipts stay the same.
-    """
-    receipts = receipts_digest(observed, record.ownership)
-    if receipts is None:
-        return None
-    if previous is not None and previous.receipts == receipts:
-        return replace(previous, source_commit=record.source_commit)
-    return Settled(record.source_commit, receipts, now)
-
-
-def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, settles: bool, writes: bool) -> bool:
-    """Return whether a reconcile that changes no desired unit must still write the environment's record.
-
-    It must if the new `record` differs from the `stored` one in a field that promotions read.
-
-    * `settles`: The run is allowed to mark the environment as settled. A run with --local, for example, is not.
-    * `writes`: The run has other changes, so it writes a state commit anyway.
-    """
-    if stored is None:
-        return settles or record.applied_promotion_sequence is not None
-    if settles and record.source_commit != stored.source_commit:
-        return True
-    if record.settled != stored.settled:
-        is_settled = record.settled is not None
-        # If the environment is no longer settled, that is recorded only along with other changes.
-        if is_settled or writes:
-            return True
-    # These fields record the last promotion that a run applied, and the units that have yet to run for it.
-    if record.applied_promotion_sequence != stored.applied_promotion_sequence:
-        return True
-    return (record.undeployed_units or ()) != (stored.undeployed_units or ())

@@ -1,4 +1,13 @@
-"""Keep a receipt current after a harmless change of its key."""
+"""Keep a receipt current if an upgrade of nyl or a `sensitive` mark is all that has changed the execution key.
+
+Suppose that a one-time script has leaked an output, and a person marks it `sensitive: true`. That changes the key, but
+must not run the script again. These functions compute the key as it was before such a change:
+
+    Change                                               Function
+    an output was marked as sensitive                    key_for_receipt, then without_sensitive_values
+    nyl no longer hashes files that a unit never reads   key_for_receipt, through differs_only_in_unused_files
+    nyl derives a `rerun: true` dependency               as_last_executed
+"""
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from itertools import combinations, islice
@@ -8,12 +17,7 @@ from nyl.core import structs
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.execution_key import dependency_keys, execution_key, without_reruns
-from nyl.state.model.documents import (
-    DesiredUnit,
-    InputRecord,
-    ObservedUnit,
-    Receipt,
-)
+from nyl.state.model.documents import DesiredUnit, InputRecord, ObservedUnit, Receipt
 from nyl.units.driver import Driver, RecoveryPolicy
 
 _MAX_SUBSETS = 256
@@ -44,11 +48,73 @@ def key_for_receipt(
         return receipt.execution_key
     if not _sensitive_outputs(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
         return key
-    # Hiding a leaked value must not run a one-time script again.
     for outputs in _outputs_before_marks(spec):
         if execution_key(driver, {**spec, "outputs": outputs}, inputs) == receipt.execution_key:
             return receipt.execution_key
     return key
+
+
+def differs_only_in_unused_files(
+    driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt, recorded: DesiredUnit | None
+) -> bool:
+    """Return whether a receipt matches these inputs, except that an earlier nyl version hashed unused files too."""
+    # If the unused files have not changed since, the old computation reproduces the receipt's key.
+    unused = {(file.source, file.path) for file in inputs.files if file.unused}
+    if unused and receipt.execution_key == key_with_unused_files(driver, spec, inputs, lambda _path: True):
+        return True
+
+    # Otherwise, hash the `recorded` document again without the unused files, and compare that with the present key.
+    # This requires that the document produced the receipt, and that the driver has not changed since.
+    if recorded is None or recorded.execution_key != receipt.execution_key:
+        return False
+    if receipt.behavior_version != driver.behavior_version or recorded.unit.kind != driver.kind:
+        return False
+    if not unused and not any(file.unused for file in recorded.inputs.files):
+        return False  # No file is or was unused, so the keys differ for another reason.
+    used_files = tuple(file for file in recorded.inputs.files if (file.source, file.path) not in unused)
+    recomputed_key = execution_key(driver, recorded.resolved_spec, structs.replace(recorded.inputs, files=used_files))
+    return recomputed_key == execution_key(driver, spec, inputs)
+
+
+def key_with_unused_files(
+    driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, was_hashed: Callable[[str], bool]
+) -> str:
+    """Return the key of an earlier nyl version, which also hashed the unused files whose paths `was_hashed` accepts.
+
+    An approval that has this key stays valid.
+    """
+    files = (structs.replace(file, unused=file.unused and not was_hashed(file.path)) for file in inputs.files)
+    return execution_key(driver, spec, structs.replace(inputs, files=tuple(files)))
+
+
+def as_last_executed(
+    driver: Driver,
+    resolved_spec: Mapping[str, Any],
+    inputs: InputRecord,
+    recorded: DesiredUnit | None,
+    observed: ObservedUnit | None,
+    derived: Collection[Receipt],
+) -> Mapping[str, Any]:
+    """Return the spec without the reruns that a nyl upgrade has added, if that reproduces the receipt's key.
+
+    Suppose that the Terragrunt unit `app` has a `dependency` block for `db`. nyl derives a `dependsOn` entry with
+    `rerun: true` from it, and `derived` has the receipt of `db`. Earlier versions added no such entry, so they computed
+    another key. `app` read the outputs anyway, so its receipt stays valid until `db` runs again.
+
+    In any other case, the spec is returned unchanged.
+    """
+    receipt = observed.receipt if observed else None
+    last_deployed = last_success(recorded, observed) if recorded and derived else None
+    if last_deployed is None or receipt is None:
+        return resolved_spec
+    # Remove a rerun only if the deployed spec lacked it, and its producer had finished before the unit last started.
+    deployed_keys = set(dependency_keys(last_deployed.resolved_spec).values())
+    already_read = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
+    keys_added_by_upgrade = {producer.execution_key for producer in already_read} - deployed_keys
+    if not keys_added_by_upgrade:
+        return resolved_spec
+    earlier_spec = without_reruns(resolved_spec, keys_added_by_upgrade)
+    return earlier_spec if execution_key(driver, earlier_spec, inputs) == receipt.execution_key else resolved_spec
 
 
 def without_sensitive_values(
@@ -89,63 +155,3 @@ def _subsets(names: list[str]) -> Iterator[tuple[str, ...]]:
     yield tuple(names)
     for size in range(1, len(names)):
         yield from combinations(names, size)
-
-
-def as_last_executed(
-    driver: Driver,
-    resolved_spec: Mapping[str, Any],
-    inputs: InputRecord,
-    recorded: DesiredUnit | None,
-    observed: ObservedUnit | None,
-    derived: Collection[Receipt],
-) -> Mapping[str, Any]:
-    """Return the spec without the reruns that a nyl upgrade has added, if that reproduces the receipt's key.
-
-    Suppose that the Terragrunt unit `app` has a `dependency` block for `db`. nyl derives a `dependsOn` entry with
-    `rerun: true` from it, and `derived` has the receipt of `db`. Earlier versions added no such entry, so they computed
-    another key. `app` read the outputs anyway, so its receipt stays valid until `db` runs again.
-
-    In any other case, the spec is returned unchanged.
-    """
-    receipt = observed.receipt if observed else None
-    last_deployed = last_success(recorded, observed) if recorded and derived else None
-    if last_deployed is None or receipt is None:
-        return resolved_spec
-    # Remove a rerun only if the deployed spec lacked it, and its producer had finished before the unit last started.
-    deployed_keys = set(dependency_keys(last_deployed.resolved_spec).values())
-    already_read = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
-    keys_added_by_upgrade = {producer.execution_key for producer in already_read} - deployed_keys
-    if not keys_added_by_upgrade:
-        return resolved_spec
-    earlier_spec = without_reruns(resolved_spec, keys_added_by_upgrade)
-    return earlier_spec if execution_key(driver, earlier_spec, inputs) == receipt.execution_key else resolved_spec
-
-
-def key_with_unused_files(
-    driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, was_hashed: Callable[[str], bool]
-) -> str:
-    """Return the key of an earlier nyl version, which also hashed the unused files whose paths `was_hashed` accepts."""
-    files = (structs.replace(file, unused=file.unused and not was_hashed(file.path)) for file in inputs.files)
-    return execution_key(driver, spec, structs.replace(inputs, files=tuple(files)))
-
-
-def differs_only_in_unused_files(
-    driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt, recorded: DesiredUnit | None
-) -> bool:
-    """Return whether a receipt matches these inputs, except that an earlier nyl version hashed unused files too."""
-    # If the unused files have not changed since, the old computation reproduces the receipt's key.
-    unused = {(file.source, file.path) for file in inputs.files if file.unused}
-    if unused and receipt.execution_key == key_with_unused_files(driver, spec, inputs, lambda _path: True):
-        return True
-
-    # Otherwise, hash the `recorded` document again without the unused files, and compare that with the present key.
-    # This requires that the document produced the receipt, and that the driver has not changed since.
-    if recorded is None or recorded.execution_key != receipt.execution_key:
-        return False
-    if receipt.behavior_version != driver.behavior_version or recorded.unit.kind != driver.kind:
-        return False
-    if not unused and not any(file.unused for file in recorded.inputs.files):
-        return False  # No file is or was unused, so the keys differ for another reason.
-    used_files = tuple(file for file in recorded.inputs.files if (file.source, file.path) not in unused)
-    recomputed_key = execution_key(driver, recorded.resolved_spec, structs.replace(recorded.inputs, files=used_files))
-    return recomputed_key == execution_key(driver, spec, inputs)

@@ -1,19 +1,10 @@
-"""Compute the execution key, a digest of everything that determines a unit's effects, and explain why it changed.
+"""Compute the execution key, a digest of everything that determines a unit's effects.
 
 Editing a unit's `command` changes its `execution_key`, so the unit runs again. Editing its `timeout` does not, because
-that field is *neutral*: it is left out of the key. See docs/concepts/how-nyl-works.md.
+that field is *neutral*: `keyed_spec` leaves it out of the key.
 
-The functions form four groups, in this order:
-
-1. The key. It includes the keys of the `dependsOn` entries that have `rerun: true`.
-2. Run IDs. A producer can execute again with the same key, as for a drift repair. A consumer's receipt therefore also
-   records its producers' run IDs, and `rerun_reason` compares them. Two functions add these IDs to the inputs:
-   * `with_dependency_runs` is for `rerun: true` dependencies. Each of their executions runs the consumer again.
-   * `with_followed_runs` is for producers whose resources the unit reads, as through a Terraform remote state. Only an
-     execution that may have changed an output or replaced a resource runs the consumer again.
-3. Keys of earlier nyl versions, which `as_last_executed` and `differs_only_in_unused_files` accept, so that an upgrade
-   does not run a unit again. `key_with_unused_files` computes such a key, so that an earlier approval stays valid.
-4. `changed_inputs`, which lists the differences for a report.
+A unit with `dependsOn: [{unit: db, rerun: true}]` also runs when the key of `db` changes. `with_dependency_keys` writes
+that key into the entry, from which `execution_key` reads it. See docs/concepts/how-nyl-works.md.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping

@@ -1,4 +1,9 @@
-"""Skip a forward-only unit in a rollback."""
+"""Skip a unit with `forwardOnly: true`, such as a migration, in a rollback.
+
+Suppose that `migrate` ran at commit B, and the environment returns to A. `forward_only_commit` returns B, the commit
+that the unit must not go behind. The caller compares it with A, and `decide_kept` then keeps the unit's receipt. If
+the history of B is gone, the unit is blocked with `lost_history_reason`.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -8,13 +13,10 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.manual import IF_REWRITTEN
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command, phrased
 from nyl.engine.model.stops import DRIFT, GrantedOptions
-from nyl.engine.rules.decision import Decision, DecisionStatus, _drifted, _uncertain, is_uncertain
+from nyl.engine.rules.decision import Decision, DecisionStatus, drifted_decision, is_uncertain, uncertain_decision
 from nyl.engine.rules.execution_key import defines_field
 from nyl.project.units import is_forward_only
-from nyl.state.model.documents import (
-    DesiredUnit,
-    ObservedUnit,
-)
+from nyl.state.model.documents import DesiredUnit, ObservedUnit
 from nyl.units.driver import Driver
 
 # Forward-only units
@@ -51,10 +53,10 @@ def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, 
     reason = kept_reason(commit)
     if observed is not None and observed.condition is not None:
         if is_uncertain(observed):
-            return _uncertain(observed.condition.reason)
+            return uncertain_decision(observed.condition.reason)
         reason = Clauses(reason, f"a later execution failed: {observed.condition.reason}")
     if drift is not None:
-        return _drifted(Clauses(DRIFT, reason), GrantedOptions(reapply=True))
+        return drifted_decision(Clauses(DRIFT, reason), GrantedOptions(reapply=True))
     return Decision(DecisionStatus.CURRENT, reason)
 
 

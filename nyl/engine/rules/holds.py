@@ -1,15 +1,10 @@
-"""Apply and lift holds, and record the repair of a held unit with `nyl exec`.
+"""Apply and lift a unit's hold, and record the change that waits for it.
 
 Suppose that a person holds `db`, and a commit then changes it. `apply_hold` stores the unit's lifecycle state in
-`hold.before`, and `with_pending` records the waiting change in `hold.pending`. `nyl resume` calls `lift_hold`. A
-unit's *document* is its desired state, a `DesiredUnit`.
+`hold.before`, and `with_pending` records the waiting change in `hold.pending`. `nyl resume` calls `lift_hold`.
 
-A unit can also be held before its first run or after its removal, so that no run creates it. Its document then has no
-incarnation, which means that its `uid` is None.
-
-A *repair* is a command such as `terraform state rm`. It is recorded before the tool starts, and the first execution
-after the hold requires explicit approval of its plan. If the command turns out to leave Terraform's state unchanged,
-the record is withdrawn. See docs/operations/teardown.md.
+A unit can also be held before its first run or after its removal, so that no run creates it. It then has no
+incarnation, and its `uid` is None. See docs/operations/teardown.md.
 """
 
 from collections.abc import Mapping
@@ -108,19 +103,18 @@ def held_without_incarnation(document: DesiredUnit, hold: Hold) -> DesiredUnit:
     )
 
 
-def with_pending(document: DesiredUnit, wanted: HeldDeclaration) -> DesiredUnit:
+def with_pending(document: DesiredUnit, declared: HeldDeclaration) -> DesiredUnit:
     """Store in `hold.pending` the change that will apply once the hold is lifted.
 
-    `wanted` is the unit as the source commit declares it. For a unit without an incarnation, the pending change is its
-    creation.
+    For a unit without an incarnation, the pending change is its creation.
     """
     hold = document.hold
     if document.lifecycle is not LifecycleState.HELD or hold is None:
         return document
     if document.unit.uid:
-        pending = _pending_change(document, wanted, hold.pending)
+        pending = _pending_change(document, declared, hold.pending)
     else:
-        pending = _pending_creation(wanted, hold.pending)
+        pending = _pending_creation(declared, hold.pending)
     return document if pending == hold.pending else replace(document, hold=replace(hold, pending=pending))
 
 

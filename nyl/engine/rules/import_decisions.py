@@ -1,4 +1,15 @@
-"""Decide what becomes of a dead run's result."""
+"""Decide what becomes of the result that a dead run has recorded for a unit.
+
+If a run was killed while it executed `app`, `decide_import` returns UNCERTAIN. These are the main cases:
+
+    The dead run has                                  Outcome
+    a start record, but no result                     UNCERTAIN
+    a receipt for the present inputs                  IMPORTED
+    a receipt for other inputs                        UNCERTAIN, or DROPPED if the execution changed nothing
+    a failure                                         FAILED
+    a teardown's result                               REMOVED, TEARING_DOWN, PENDING, FAILED or UNCERTAIN
+    a result, but the state has a newer change        DROPPED, or LATE if that change made the unit uncertain
+"""
 
 from collections.abc import Mapping
 from enum import Enum
@@ -9,12 +20,7 @@ from nyl.engine.rules.dead_run_entries import DeadRunEntry
 from nyl.engine.rules.decision import is_uncertain
 from nyl.engine.rules.lifecycle import is_permitted
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import (
-    ConditionState,
-    DesiredUnit,
-    ObservedUnit,
-    Work,
-)
+from nyl.state.model.documents import ConditionState, DesiredUnit, ObservedUnit, Work
 from nyl.state.model.snapshot import RunRef
 
 
@@ -46,19 +52,18 @@ class ImportDecision(Struct, frozen=True):
     reason: str = ""
     """Why the import makes the unit uncertain. It is empty otherwise, even if the run itself recorded `uncertain`."""
     superseded: bool = False
-    """Whether the unit's inputs have changed since the result was recorded.
-
-    An entry is *outdated* for a different reason: the state has a newer change to the unit.
-    """
+    """Whether the unit's inputs have changed since the result was recorded."""
 
 
-def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit | None, newer: bool) -> ImportDecision:
+def decide_import(
+    entry: DeadRunEntry, key: str | None, recorded: ObservedUnit | None, is_outdated: bool
+) -> ImportDecision:
     """Decide how to import an entry.
 
     `key` is the unit's current execution key, or None if the unit is blocked, held or deselected. `recorded` is the
-    unit's observed document in the state. `newer` is true if the state has a newer change, so the entry is outdated.
+    unit's observed document in the state. `is_outdated` is whether the state has a newer change to the unit.
     """
-    if newer:
+    if is_outdated:
         return _decide_outdated(entry, recorded)
     if entry.checkpoint is None and _is_unpermitted_deletion(entry.document):
         return ImportDecision(ImportOutcome.DROPPED)  # the run only planned a teardown that it could not apply
@@ -68,43 +73,6 @@ def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit |
     if entry.work is Work.TEARDOWN:
         return _decide_teardown(entry.checkpoint)
     return _decide_execution(entry, entry.checkpoint, key)
-
-
-def contradicts(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
-    """Return whether a result may have changed the resources, and differs from the one that is recorded."""
-    if checkpoint is None:
-        return True
-    if checkpoint.removed:
-        return observed is not None
-    condition = checkpoint.observed.condition
-    failed_before_effects = condition is not None and condition.unstarted
-    return checkpoint.effects and not failed_before_effects and observed != checkpoint.observed
-
-
-def runs_needed(runs: Mapping[str, RunRef], observed: Mapping[str, ObservedUnit | None]) -> frozenset[str]:
-    """Return the runs to keep as evidence because they recorded the outcome of an uncertain unit."""
-    return frozenset(
-        run
-        for run, ref in runs.items()
-        if any(_resolves_uncertainty(checkpoint, observed.get(unit)) for unit, checkpoint in ref.checkpoints.items())
-    )
-
-
-def _is_unpermitted_deletion(document: DesiredUnit | None) -> bool:
-    return document is not None and document.deletion is not None and not is_permitted(document)
-
-
-def _resolves_uncertainty(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
-    """Return whether a unit's execution or teardown is uncertain, and a checkpoint has a definite result for that."""
-    condition = observed.condition if observed else None
-    if checkpoint is None or not is_uncertain(observed) or is_uncertain(checkpoint.observed):
-        return False
-    return condition is not None and checkpoint.work is condition.work
-
-
-def _interruption_reason(entry: DeadRunEntry) -> str:
-    doing = "tearing it down" if entry.work is Work.TEARDOWN else "executing it"
-    return f"run {entry.run} was {doing} {entry.ending.value}"
 
 
 def _decide_outdated(entry: DeadRunEntry, observed: ObservedUnit | None) -> ImportDecision:
@@ -146,3 +114,40 @@ def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | No
     return ImportDecision(
         ImportOutcome.UNCERTAIN, f"run {entry.run} executed it with inputs that have since changed", superseded=True
     )
+
+
+def contradicts(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
+    """Return whether a result may have changed the resources, and differs from the one that is recorded."""
+    if checkpoint is None:
+        return True
+    if checkpoint.removed:
+        return observed is not None
+    condition = checkpoint.observed.condition
+    failed_before_effects = condition is not None and condition.unstarted
+    return checkpoint.effects and not failed_before_effects and observed != checkpoint.observed
+
+
+def runs_needed(runs: Mapping[str, RunRef], observed: Mapping[str, ObservedUnit | None]) -> frozenset[str]:
+    """Return the runs to keep as evidence because they recorded the outcome of an uncertain unit."""
+    return frozenset(
+        run
+        for run, ref in runs.items()
+        if any(_resolves_uncertainty(checkpoint, observed.get(unit)) for unit, checkpoint in ref.checkpoints.items())
+    )
+
+
+def _is_unpermitted_deletion(document: DesiredUnit | None) -> bool:
+    return document is not None and document.deletion is not None and not is_permitted(document)
+
+
+def _resolves_uncertainty(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
+    """Return whether a unit's execution or teardown is uncertain, and a checkpoint has a definite result for that."""
+    condition = observed.condition if observed else None
+    if checkpoint is None or not is_uncertain(observed) or is_uncertain(checkpoint.observed):
+        return False
+    return condition is not None and checkpoint.work is condition.work
+
+
+def _interruption_reason(entry: DeadRunEntry) -> str:
+    doing = "tearing it down" if entry.work is Work.TEARDOWN else "executing it"
+    return f"run {entry.run} was {doing} {entry.ending.value}"

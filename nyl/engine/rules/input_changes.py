@@ -1,4 +1,8 @@
-"""Explain how a unit's inputs differ from those of its receipt."""
+"""Explain how a unit's inputs differ from those of its receipt, as `nyl plan --explain` shows it.
+
+After an edit of `spec.command` and `main.py`, `changed_inputs` returns the field `~/command` with its old and new
+value, and the file `~main.py`. `+` marks an addition, and `-` a removal. Only what the execution key covers counts.
+"""
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
@@ -50,11 +54,11 @@ def changed_inputs(
         other.append(f"driver behavior version changed from {receipt.behavior_version} to {driver.behavior_version}")
     before = keyed_spec(driver, old_spec, recorded.inputs.sources)
     after = keyed_spec(driver, new_spec, inputs.sources)
-    # Each field is a sign and a JSON pointer, such as `~/command`.
     fields = tuple(_field_differences(before, after, ""))
+    changed_pointers = (field[1:] for field in fields)  # without the sign
     values = tuple(
         ValueChange(pointers.field_path(pointer, "spec"), _value_text(before, pointer), _value_text(after, pointer))
-        for pointer in (field[1:] for field in fields)
+        for pointer in changed_pointers
     )
     return Explanation(fields, tuple(_file_differences(recorded.inputs, inputs)), tuple(other), values)
 

@@ -1,17 +1,14 @@
-"""The *ledger* is a run's view of the state: the snapshot that it read, with its own results on top.
+"""Keep a run's results on top of the state that it read, and derive the changes that it commits.
 
 Suppose that a run executes `db`, whose output `app` reads. The new receipt is not on the state's branches yet, but
 `Ledger.observed_of("db")` already returns it. A ledger is used in this order:
 
-1. `find_renames` matches *leaving* units, which the source no longer has, with new ones. After `Ledger.overlay`, the
-   run works with the new names.
-2. `Ledger.settle` imports the results of dead runs. It is unrelated to a settled environment.
+1. `Ledger.overlay` applies the `renames`, so that the run works with the units' new names.
+2. `Ledger.import_result` imports the results of dead runs.
 3. The run adds its own results to `desired` and `results`, and reads units with `desired_of` and `observed_of`.
-4. `written_documents`, `with_renames` and `consumed_refs` supply the transition commit.
+4. `written_documents`, `with_renames`, `imported_record` and `consumed_refs` supply the transition commit.
 
-An *attempt* is an execution that has started since a unit's last receipt, and so may have changed its resources. The
-desired document records the attempts until a newer receipt makes them *void*. A `uid` identifies an incarnation, also
-across a rename.
+An *attempt* is an execution that has started since a unit's last receipt, and so may have changed its resources.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -212,25 +209,25 @@ class Ledger(Struct, dict=True):
             else:
                 self.desired[unit] = ensure_held(self.snapshot.environment, unit, recorded, hold, declared)
 
-    def settle(self, unit: str, key: str | None) -> None:
+    def import_result(self, unit: str, key: str | None) -> None:
         """Import the result that a dead run left for a unit, if any.
 
         `key` is the unit's current execution key, or None if it has none. It decides whether the result still applies.
         """
-        settled = self.takeover.settle(unit, key, self.snapshot)
-        if settled is None:
+        imported = self.takeover.import_result(unit, key, self.snapshot)
+        if imported is None:
             return
-        if settled.document is not None:
-            self.desired[unit] = settled.document
-        if settled.checkpoint is not None:
-            self.results[unit] = settled.checkpoint
-            if settled.checkpoint.removed:
+        if imported.document is not None:
+            self.desired[unit] = imported.document
+        if imported.checkpoint is not None:
+            self.results[unit] = imported.checkpoint
+            if imported.checkpoint.removed:
                 self.remove(unit)
 
-    def settle_rest(self) -> None:
+    def import_remaining_results(self) -> None:
         """Import the remaining results of dead runs, whose units have no execution key."""
         for unit in self.takeover.pending:
-            self.settle(unit, None)
+            self.import_result(unit, None)
 
     def artifact(self, unit: str, name: str) -> Data:
         """Return an artifact of the unit's latest receipt."""
@@ -286,25 +283,22 @@ class Ledger(Struct, dict=True):
         return replace(self, snapshot=renamed, before_renames=snapshot, holds=kept_holds | self.holds)
 
 
-def with_replaced_attempts(moved: StateSnapshot, target: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
+def with_replaced_attempts(after: StateSnapshot, before: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
     """Keep the attempts and failures of the records that a rename replaces. `units` are the new names.
 
-    Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added:
-
-    * `target` is the state before the rename is applied, in which `store` has the record of that failure.
-    * `moved` is the state after the rename, in which `store` has the record of `db` instead.
-
-    The result is `moved` with the failed attempt added to `store`, unless that attempt had the same inputs as `db`.
+    Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added. In the state
+    `before`, `store` has the record of that failure. In the state `after`, it has the record of `db`. The result is
+    `after` with the failed attempt added to `store`, unless that attempt had the same inputs as `db`.
     """
-    desired = dict(moved.desired)
-    observed = dict(moved.observed)
+    desired = dict(after.desired)
+    observed = dict(after.observed)
     for unit in desired.keys() & set(units):
-        replaced = target.desired.get(unit)
-        failure = target.observed.get(unit)
+        replaced = before.desired.get(unit)
+        failure = before.observed.get(unit)
         desired[unit], inherited = inherit_attempts(desired[unit], observed.get(unit), replaced, failure)
         if inherited is not None:
             observed[unit] = inherited
-    return replace(moved, desired=desired, observed=observed)
+    return replace(after, desired=desired, observed=observed)
 
 
 def written_documents(

@@ -3,7 +3,7 @@
 Suppose that a commit deletes the file of `cache`. `decide_lifecycle` changes its state from ACTIVE to DELETING, and
 back if the file is restored before the teardown starts. The other functions record or query a deletion's progress.
 
-A `document` is the unit's record in nyl's state, and `document.lifecycle` is one of:
+A unit's `lifecycle` is one of:
 
     ACTIVE    in the ownership set. Becomes DELETING if it leaves or changes its kind, or through `nyl teardown`.
     DELETING  `document.deletion` says why. Ends with the deletion of its record, or becomes RETAINED.
@@ -73,14 +73,13 @@ class LifecycleTransition(Struct, frozen=True):
     document: DesiredUnit | None
 
 
-def decide_lifecycle(document: DesiredUnit, owned: Kind | None, effect: LeavingEffect) -> LifecycleTransition:
+def decide_lifecycle(document: DesiredUnit, declared_kind: Kind | None, effect: LeavingEffect) -> LifecycleTransition:
     """Return a recorded unit's lifecycle transition.
 
-    `owned` is the kind that the source declares for its name, or None if the name is outside the ownership set.
-    `effect` is what happens to its resources if it leaves, such as a teardown.
+    `declared_kind` is None outside the ownership set. `effect` is what happens to the resources if the unit leaves.
     """
-    is_declared = owned is not None
-    is_same_kind = owned == (document.unit.api_version, document.unit.kind)
+    is_declared = declared_kind is not None
+    is_same_kind = declared_kind == (document.unit.api_version, document.unit.kind)
     match document.lifecycle:
         case LifecycleState.ACTIVE:
             return _decide_active(document, effect, is_declared=is_declared, is_same_kind=is_same_kind)
@@ -157,18 +156,18 @@ def is_permitted(document: DesiredUnit) -> bool:
     return is_in_progress(document) or (document.deletion is not None and document.deletion.requested is not None)
 
 
-def with_successor(move: LifecycleTransition, successor: str | None) -> LifecycleTransition:
-    """Add a *successor* to the transition `move`: a declared unit that appears to manage the leaving unit's resources.
+def with_successor(transition: LifecycleTransition, successor: str | None) -> LifecycleTransition:
+    """Add a *successor* to a transition: a declared unit that appears to manage the leaving unit's resources.
 
     Suppose that `db` is renamed to `store` without `movedFrom`. The teardown of `db` would destroy the resources of
     `store`, so --allow-teardown skips it. The name is stored, because later runs cannot detect that `store` was new.
     """
-    document = move.document
+    document = transition.document
     if document is None or document.lifecycle is not LifecycleState.DELETING or is_permitted(document):
-        return move
+        return transition
     if document.deletion is None or document.deletion.successor == successor:
-        return move
-    change = LifecycleChange.SUCCESSOR_CHANGED if move.change is LifecycleChange.KEPT else move.change
+        return transition
+    change = LifecycleChange.SUCCESSOR_CHANGED if transition.change is LifecycleChange.KEPT else transition.change
     return LifecycleTransition(change, replace(document, deletion=replace(document.deletion, successor=successor)))
 
 

@@ -1,4 +1,11 @@
-"""Find a unit's newest declarations in the source history."""
+"""Find a removed unit's newest *declarations*, its YAML documents in the source history.
+
+They decide whether its resources are kept, even if the environment never deployed them. `find_lineage` searches twice:
+
+    A  declares `db`                      1. `_search_back` starts at C, and stops here.
+    B  has `store` with `movedFrom: db`   2. `_follow_forward` follows the unit to its newest declaration.
+    C  deletes `store`                    3. `_disappearances` finds the removal, the pair (B, C).
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
@@ -39,11 +46,7 @@ def find_lineage(
     """Search a history for a unit's newest declarations.
 
     `graph` maps commits to their parents, children first. `declared` returns a commit's documents of the unit's kind.
-    It is called only for the commits since the environment last selected the unit, and their parents. For example:
-
-        A  declares `db`                      1. The search goes back from C, and stops here.
-        B  has `store` with `movedFrom: db`   2. It follows the unit forward again. This is the newest declaration.
-        C  deletes `store`                    3. The removal is the pair (B, C).
+    It is called only for the commits since the environment last selected the unit, and their parents.
     """
     tip = next(iter(graph))
     searched, last_selected = _search_back(unit, graph, declared)

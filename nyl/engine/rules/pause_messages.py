@@ -1,4 +1,10 @@
-"""Explain a pause, and how to end it."""
+"""Tell the user that a rollback has paused an environment, and how to end the pause.
+
+After a rollback from v2 to v1, the next merge's job stops with `paused_error`. Its fix, `resume_step`, is to merge a
+fix or a revert. Other advice to run `nyl reconcile` would deploy v2 again, so `deferred` replaces it.
+
+A `Phrase` is a part of a message that can have another wording in a workflow's job.
+"""
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity

@@ -12,12 +12,10 @@ its last success. Each execution that has failed since then has a document too.
 To remove `pr-7`, `removal/preview_teardowns.py` asks these questions. The last three apply only without claims:
 
 1. Which documents may have created resources? See `teardown_candidates`.
-2. Would a document's teardown delete the resources of `dev`? If `owner_of` finds such an owner, it is skipped.
-   `may_have_owner` is a cheaper test that comes first.
+2. Would a document's teardown delete the resources of `dev`? If `declared_owner_of` says so, it is skipped.
+   `may_have_declared_owner` is a cheaper test that comes first.
 3. Did a failed execution change the teardown without mentioning `pr-7`? If so (`may_be_foreign`), it is skipped too.
 4. Could a skipped teardown be needed after all? If so (`may_be_own`), nyl keeps the preview and asks the user.
-
-In these names, "own" means the preview's, while an "owner" is a Command of a declared environment.
 """
 
 import re
@@ -150,8 +148,8 @@ def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Dia
     return None
 
 
-def may_have_owner(teardown: Teardown) -> bool:
-    """Return whether to call `owner_of`, for which the caller must fetch every declared environment's state."""
+def may_have_declared_owner(teardown: Teardown) -> bool:
+    """Return whether to call `declared_owner_of`, which needs every declared environment's state."""
     # Equal outputs would reveal an owner, and only the declared environments' states can rule that out.
     if teardown.unit.outputs:
         return True
@@ -161,7 +159,7 @@ def may_have_owner(teardown: Teardown) -> bool:
     return lacks_own_name(teardown)
 
 
-def owner_of(teardown: Teardown, declared: Iterable[DeployedScript]) -> UnitAddress | None:
+def declared_owner_of(teardown: Teardown, declared: Iterable[DeployedScript]) -> UnitAddress | None:
     """Return the Command of a declared environment whose resources a preview's teardown would delete, if any."""
     return next((other.address for other in declared if _would_delete_resources_of(teardown, other)), None)
 

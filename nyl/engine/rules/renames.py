@@ -1,4 +1,8 @@
-"""Match the units that the source lacks with their new names."""
+"""Find the units that were renamed, so that they keep their records and resources.
+
+Suppose that the state has `db`, and the source commit has `store` with `movedFrom: db` instead. `find_renames` returns
+`{"db": "store"}`. Without that match, `db` would be *leaving*: a run would tear it down, and create `store` anew.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Set
 
@@ -9,12 +13,7 @@ from nyl.engine.rules.declarations import spared_since
 from nyl.engine.rules.lifecycle import abandon_command, is_permitted
 from nyl.project.templating.units import move_error
 from nyl.project.units import RenderedUnit, moved_from
-from nyl.state.model.documents import (
-    ConditionState,
-    DesiredUnit,
-    LifecycleState,
-    ObservedUnit,
-)
+from nyl.state.model.documents import ConditionState, DesiredUnit, LifecycleState, ObservedUnit
 from nyl.state.model.renaming import former_names
 from nyl.state.model.snapshot import RunRef, StateSnapshot
 
@@ -39,7 +38,7 @@ def find_renames(
     # A unit can be renamed to a name that has no record, or whose record has no result to lose.
     free_names = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
 
-    # 1. Match by `movedFrom`: the state has `db`, and `units` has `store` with `movedFrom: db`.
+    # 1. Match by `movedFrom`.
     stored_names = _stored_names_of_dead_runs(state, dead, desired)
     moves = list[tuple[str, str]]()
     for name, unit in units.items():

@@ -1,4 +1,13 @@
-"""Record a teardown request in the state."""
+"""Record the request of `nyl teardown` in a unit's desired state.
+
+For `nyl teardown --unit db`, `with_teardown_request` gives `db` a `Deletion` with the person's name and reason. Later
+runs continue it without --allow-teardown, so the caller drops the requests that `rejected_teardowns` returns.
+
+    Option             Deletion's reason   After the teardown
+    --unit, declared   REPLACE             the next run creates the unit again, unless --hold is given
+    --unit, removed    TEARDOWN            the unit is forgotten, unless --hold is given
+    --all              DECOMMISSION        the units that are still declared are held
+"""
 
 from collections.abc import Iterable, Mapping, Set
 
@@ -29,44 +38,23 @@ _WAITS_FOR_CONSUMERS = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
 
 
 class TeardownIntent(Struct, frozen=True):
-    """The options of one `nyl teardown`. `everything` is --all, a "decommission", and `hold` is --hold.
-
-    This class is unrelated to `DeletionIntent`, which records in a document whether the unit keeps its resources.
-    """
+    """The options of one `nyl teardown`. `everything` is --all, and `hold` is --hold."""
 
     requested: TeardownRequested
     everything: bool = False
     hold: bool = False
 
 
-def with_teardown_request(document: DesiredUnit, wish: TeardownIntent, effect: LeavingEffect) -> DesiredUnit:
+def with_teardown_request(document: DesiredUnit, options: TeardownIntent, effect: LeavingEffect) -> DesiredUnit:
     """Return the document with the teardown request. A held unit stays held.
 
-    `wish` has the command's options. `effect` is the unit's deletion policy, which only `nyl teardown --all` obeys.
+    `effect` is the unit's deletion policy, which only `nyl teardown --all` obeys.
     A repeated request keeps the original author, time and reason unless it adds a hold.
     """
     if document.unit.uid is None:
-        return _with_hold_only(document, wish)
+        return _with_hold_only(document, options)
     lifecycle = LifecycleState.HELD if document.lifecycle is LifecycleState.HELD else LifecycleState.DELETING
-    return replace(document, lifecycle=lifecycle, deletion=_requested_deletion(document, wish, effect))
-
-
-def is_owned(document: DesiredUnit) -> bool:
-    """Return whether a document records the unit as one that the environment still declares."""
-    hold = document.hold
-    deletion = document.deletion
-    lifecycle_before_hold = hold.before if hold is not None else None
-    is_held_tombstone = lifecycle_before_hold is LifecycleState.RETAINED
-    if document.lifecycle is LifecycleState.RETAINED or is_held_tombstone:
-        return False
-    # The source has removed the unit, and only the hold delays its deletion.
-    delayed_change = hold.pending if hold is not None else None
-    if delayed_change is not None and delayed_change.deletion is DeletionReason.OMISSION:
-        return False
-    if deletion is None:
-        return True
-    # After `nyl teardown` of a declared unit, the next run creates it again (REPLACE), or it stays recorded as held.
-    return deletion.reason is DeletionReason.REPLACE or deletion.hold
+    return replace(document, lifecycle=lifecycle, deletion=_requested_deletion(document, options, effect))
 
 
 def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterable[str] = ()) -> frozenset[str]:
@@ -89,6 +77,24 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
         if waiting <= blocked:
             return frozenset(blocked - unrequested)
         blocked |= waiting
+
+
+def is_owned(document: DesiredUnit) -> bool:
+    """Return whether a document records the unit as one that the environment still declares."""
+    hold = document.hold
+    deletion = document.deletion
+    lifecycle_before_hold = hold.before if hold is not None else None
+    is_held_tombstone = lifecycle_before_hold is LifecycleState.RETAINED
+    if document.lifecycle is LifecycleState.RETAINED or is_held_tombstone:
+        return False
+    # The source has removed the unit, and only the hold delays its deletion.
+    delayed_change = hold.pending if hold is not None else None
+    if delayed_change is not None and delayed_change.deletion is DeletionReason.OMISSION:
+        return False
+    if deletion is None:
+        return True
+    # After `nyl teardown` of a declared unit, the next run creates it again (REPLACE), or it stays recorded as held.
+    return deletion.reason is DeletionReason.REPLACE or deletion.hold
 
 
 def owned_kinds(recorded: Mapping[str, DesiredUnit]) -> dict[str, Kind]:

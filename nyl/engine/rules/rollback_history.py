@@ -137,7 +137,7 @@ def rollback_promotions(records: Iterable[PromotionRecord]) -> list[PromotionRec
     """Return the promotions that undo a deployed version, as by promoting v1 while v2 is deployed.
 
     `record.rollback` is not enough, because it is also true if v2 is promoted again only to cancel an undeployed v3.
-    `record.pauses` excludes that case. Despite its name, it is unrelated to the environment's `Pause`.
+    `record.pauses` excludes that case.
     """
     return [record for record in records if record.pauses]
 

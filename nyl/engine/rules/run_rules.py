@@ -1,4 +1,13 @@
-"""Apply a run's options and approvals to a unit's decision."""
+"""Apply a run's options and approvals to a unit's decision.
+
+Suppose that `db` is current, and `nyl verify` has found drift. `permit` makes it ready, so that the run repairs the
+drift. If `db` is a script that is unsafe to repeat, it awaits approval instead. `permit` takes two steps:
+
+1. A current unit becomes ready for --reapply, after a person changed it with `nyl exec`, or to repair its drift.
+2. A ready unit awaits approval if `_approval_requirement` finds a reason, and no --approve option covers it.
+
+See docs/guide/approvals.md and docs/operations/drift.md.
+"""
 
 from collections.abc import Mapping
 
@@ -14,15 +23,13 @@ from nyl.engine.rules.approvals import (
     approval_stop,
     missing_approval,
 )
-from nyl.engine.rules.decision import Decision, DecisionStatus, _drifted
+from nyl.engine.rules.decision import Decision, DecisionStatus, drifted_decision
 from nyl.engine.rules.exec_repairs import repair_approval_reason
 from nyl.engine.rules.permissions import Consent, Permission
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalPolicy
-from nyl.state.model.documents import (
-    Repair,
-)
+from nyl.state.model.documents import Repair
 
 _CHANGED_WITH_EXEC = Phrase("its receipt predates a repair", "changed with `nyl exec` since its last run")
 
@@ -78,11 +85,11 @@ class Candidate(Struct, frozen=True):
     fresh: bool = False
     """Whether this run wrote the receipt, which satisfies --reapply."""
     policy: ApprovalPolicy | None = None
-    """The unit's `spec.approval`. It is unrelated to `RecoveryPolicy`, and to the policies that check plans."""
+    """The unit's `spec.approval`."""
     replanned: str | None = None
     """The digest of the change planned in this run, if it differs from the approved one."""
     repair: Repair | None = None
-    """The `nyl exec` repair since the last execution, if any."""
+    """The `nyl exec` command that has changed the unit since its last execution, if any."""
     review: ReviewDecision = ReviewDecision()
     """The effect of --plan, --no-destroy and similar options. They `stop` the unit, or `limit` what it may change."""
     has_plan: bool = False
@@ -94,14 +101,8 @@ class Candidate(Struct, frozen=True):
         return self.decision.status is DecisionStatus.CURRENT
 
 
-# Whether this run may start that work
-
-
 def permit(candidate: Candidate, rules: RunRules) -> Decision:
-    """Apply drift repair, --reapply and approval rules to a decision.
-
-    For example, a current unit that has drifted becomes ready. If it is unsafe to rerun, it awaits approval instead.
-    """
+    """Apply drift repair, --reapply and approval rules to a decision."""
     decision = candidate.decision
     if candidate.current:
         reruns_without_approval = candidate.safe and candidate.policy is None and candidate.repair is None
@@ -117,7 +118,7 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
 
 
 def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
-    """Require approval for a repaired unit whose execution key is unknown."""
+    """Require approval for a unit that `nyl exec` has changed, and whose execution key is unknown."""
     if repair is None or decision.status is not DecisionStatus.READY:
         return decision
     stop = Stop(Cause.REPAIRED, repair_approval_reason(repair), GrantedOptions(approval=True, has_plan=True))
@@ -126,17 +127,17 @@ def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
 
 def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
     """Run a unit with a current receipt for --reapply, after `nyl exec`, or to repair its drift."""
-    is_drifted = candidate.drift is not None
+    has_drift = candidate.drift is not None
     # The unit is resolved again after its execution, and --reapply must not then run it a second time.
     if candidate.unit in rules.reapplied and not candidate.fresh:
         reason = f"forced with --reapply: {rules.reason}" if rules.reason else "forced with --reapply"
-        forced = Decision(DecisionStatus.READY, reason, drifted=is_drifted, forced=True)
+        forced = Decision(DecisionStatus.READY, reason, drifted=has_drift, forced=True)
         return _apply_approval(candidate, rules, forced)
     # After `nyl exec`, the receipt may no longer describe the resources.
     if candidate.repair is not None:
-        repaired = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=is_drifted, repaired=True)
+        repaired = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=has_drift, repaired=True)
         return _apply_approval(candidate, rules, repaired)
-    if is_drifted:
+    if has_drift:
         return _permit_drift_repair(candidate, rules)
     return candidate.decision
 
@@ -164,9 +165,9 @@ def _permit_drift_repair(candidate: Candidate, rules: RunRules) -> Decision:
     reapply_options = _options_for_unit(candidate, GrantedOptions(approval=needs_approval), reapply=True)
     # --unit excludes the repair. The receipt stays readable, so that the drift does not block a selected consumer.
     if rules.only is not None and candidate.unit not in rules.only:
-        return _drifted(reason, reapply_options)
+        return drifted_decision(reason, reapply_options)
     if rules.drift_repair is DriftRepair.MANUAL:
-        return _drifted(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), reapply_options)
+        return drifted_decision(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), reapply_options)
     if not rules.repairs:
         return replace(repair_decision, status=DecisionStatus.DRIFTED)
     return repair_decision

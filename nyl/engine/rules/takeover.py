@@ -1,17 +1,14 @@
-"""Import the results of dead runs into a new run.
+"""Import the results of dead runs into a new run, and warn about those that no longer apply.
 
 Suppose that a run is killed after it has deployed `db`, and while it executes `app`. Its run ref has a checkpoint for
 `db`, and only a start record for `app`. The next run imports the receipt of `db`, and marks `app` as uncertain.
 
 1. `take_over` creates a `Takeover`, with a `DeadRunEntry` for each unit in each dead run.
-2. The new run imports each unit with `Takeover.settle`. The name is unrelated to a settled environment.
-3. `settle` asks `decide_import` for the outcome, and returns the unit's *documents*: its desired and observed records.
+2. The new run calls `Takeover.import_result` for each unit. `decide_import` chooses the outcome, from which
+   `import_result` builds the unit's desired and observed records.
 
 An entry is *outdated* if the state has a newer change to the unit than the dead run read. Its result is then not
-applied. If that change marked the unit uncertain, the result is *late*. A late result is kept as *evidence* on a
-separate Git ref, where `rules.evidence` lists it for `nyl recover`.
-
-See docs/operations/recovery.md.
+applied. If that change marked the unit uncertain, the result is *late*, and is kept for `nyl recover --accept`.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -43,7 +40,7 @@ from nyl.state.model.snapshot import RunRef, StateSnapshot
 _LEAVES_UNCERTAINTY = frozenset({ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED})
 """If the newest entry has one of these outcomes, an uncertain unit stays uncertain.
 
-A late result of an earlier run may then still help the operator, so `settle` warns about it.
+A late result of an earlier run may then still help the operator, so `import_result` warns about it.
 """
 
 
@@ -67,7 +64,7 @@ class Takeover(Struct, dict=True):
     newer: Mapping[str, frozenset[str]] = {}
     """Dead run -> the units that have a newer change in the state, so that the run's entries are outdated."""
 
-    # `settle` fills in the remaining fields.
+    # `import_result` fills in the remaining fields.
     imported: set[str] = field(default_factory=set)
     """Units whose receipt comes from a dead run."""
     recovered: set[str] = field(default_factory=set)
@@ -94,16 +91,17 @@ class Takeover(Struct, dict=True):
         return tuple(sorted(self._entries))
 
     @property
-    def settled_at_once(self) -> tuple[str, ...]:
+    def importable_without_key(self) -> tuple[str, ...]:
         """The pending units that can be imported without an execution key."""
         return tuple(unit for unit in self.pending if not self._entries[unit][0].waits_for_key)
 
     def kind_left(self, unit: str) -> tuple[str, str] | None:
         """Return the apiVersion and kind that a dead run started for a pending unit."""
-        document = next((entry.document for entry in self._entries.get(unit, ())[:1]), None)
+        entries = self._entries.get(unit)
+        document = entries[0].document if entries else None
         return (document.unit.api_version, document.unit.kind) if document else None
 
-    def settle(self, unit: str, key: str | None, snapshot: StateSnapshot) -> ImportedDocuments | None:
+    def import_result(self, unit: str, key: str | None, snapshot: StateSnapshot) -> ImportedDocuments | None:
         """Import a pending unit, and return its new documents, if any. `key` is its current execution key, or None."""
         entries = self._entries.pop(unit, ())
         if not entries:
@@ -112,7 +110,7 @@ class Takeover(Struct, dict=True):
         newest, *earlier = entries
         observed = snapshot.observed.get(unit)
         is_outdated = self._is_outdated(newest)
-        decision = decide_import(newest, key, observed, newer=is_outdated)
+        decision = decide_import(newest, key, observed, is_outdated=is_outdated)
         self._note_for_report(newest, decision)
         if decision.fate in _LEAVES_UNCERTAINTY:
             self._warn_late(earlier, key, observed)
@@ -160,7 +158,8 @@ class Takeover(Struct, dict=True):
 
     def _warn_late(self, earlier: Iterable[DeadRunEntry], key: str | None, observed: ObservedUnit | None) -> None:
         for entry in earlier:
-            if decide_import(entry, key, observed, newer=self._is_outdated(entry)).fate is ImportOutcome.LATE:
+            decision = decide_import(entry, key, observed, is_outdated=self._is_outdated(entry))
+            if decision.fate is ImportOutcome.LATE:
                 self.warnings.append(_late_warning(self.environment, entry))
 
     def _imported_documents(
@@ -220,17 +219,52 @@ def take_over(
     return Takeover(snapshot.environment, at, runs, tuple(breaks), newer)
 
 
-def describe_breaks(breaks: Collection[Break]) -> dict[str, object]:
-    """Build a summary's `leaseBroken` field: the last break, with previous ones under `earlier`."""
-    if not breaks:
-        return {}
-    *earlier, last = (_describe_break(lease_break) for lease_break in breaks)
-    return {"leaseBroken": {**last, "earlier": earlier} if earlier else last}
-
-
 def _unfinished_units(runs: Mapping[str, RunRef]) -> frozenset[str]:
     """Return the units that any dead run was still executing, even if a later run finished them."""
     return frozenset(unit for ref in runs.values() for unit in ref.record.executing)
+
+
+def _entry_to_import(
+    entries: Sequence[DeadRunEntry], desired: DesiredUnit | None, observed: ObservedUnit | None
+) -> DeadRunEntry:
+    """Return the newest entry, with the unit's previous document if that execution failed before its first effect.
+
+    Suppose that dead run A deployed the unit, and dead run B failed to start it. B changed nothing, so the result has
+    B's failure and A's spec. If there is no earlier entry, the spec comes from `desired`, the document in the state.
+    """
+    newest, *earlier = entries
+    if newest.document is None or newest.failure_before_effects is None or newest.work is Work.TEARDOWN:
+        return newest
+    if earlier:  # Use the documents as the earlier runs left them. Those runs may have failed to start too.
+        previous = _entry_to_import(earlier, desired, observed)
+        desired = previous.document
+        observed = previous.checkpoint.observed if previous.checkpoint else observed
+    return replace(newest, document=without_start(newest.document, desired, observed))
+
+
+def _with_attempts_since_stored_receipt(
+    document: DesiredUnit, desired: DesiredUnit | None, observed: ObservedUnit | None
+) -> DesiredUnit:
+    """Return a start record whose `attempts`, the executions since a receipt, count from the receipt in the state.
+
+    Suppose that dead run A deployed the unit, and dead run B was interrupted in its next execution. B's start record
+    counts from A's receipt. But the uncertain unit keeps the older receipt in the state, so the record is rebuilt.
+    """
+    # `without_void_attempts` clears the attempts if they do not count from the receipt in `observed`.
+    counts_from_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
+    return start_record(document, desired, observed) if counts_from_other_receipt else document
+
+
+def _with_stored_hold(document: DesiredUnit | None, desired: DesiredUnit | None) -> DesiredUnit | None:
+    if document is None or desired is None or desired.lifecycle is not LifecycleState.HELD:
+        return document
+    return replace(document, lifecycle=LifecycleState.HELD, hold=desired.hold, deletion=desired.deletion)
+
+
+def _identity(entry: DeadRunEntry, observed: ObservedUnit | None) -> UnitIdentity | None:
+    if entry.document is not None:
+        return entry.document.unit
+    return observed.unit if observed else None
 
 
 def _superseded_warning(environment: str, entry: DeadRunEntry, decision: ImportDecision) -> Diagnostic:
@@ -282,47 +316,12 @@ def _describe_result(entry: DeadRunEntry) -> str:
     return "the removal" if entry.checkpoint is not None and entry.checkpoint.removed else "an unfinished teardown"
 
 
-def _entry_to_import(
-    entries: Sequence[DeadRunEntry], desired: DesiredUnit | None, observed: ObservedUnit | None
-) -> DeadRunEntry:
-    """Return the newest entry, with the unit's previous document if that execution failed before its first effect.
-
-    Suppose that dead run A deployed the unit, and dead run B failed to start it. B changed nothing, so the result has
-    B's failure and A's spec. If there is no earlier entry, the spec comes from `desired`, the document in the state.
-    """
-    newest, *earlier = entries
-    if newest.document is None or newest.failure_before_effects is None or newest.work is Work.TEARDOWN:
-        return newest
-    if earlier:  # Use the documents as the earlier runs left them. Those runs may have failed to start too.
-        previous = _entry_to_import(earlier, desired, observed)
-        desired = previous.document
-        observed = previous.checkpoint.observed if previous.checkpoint else observed
-    return replace(newest, document=without_start(newest.document, desired, observed))
-
-
-def _with_attempts_since_stored_receipt(
-    document: DesiredUnit, desired: DesiredUnit | None, observed: ObservedUnit | None
-) -> DesiredUnit:
-    """Return a start record whose `attempts`, the executions since a receipt, count from the receipt in the state.
-
-    Suppose that dead run A deployed the unit, and dead run B was interrupted in its next execution. B's start record
-    counts from A's receipt. But the uncertain unit keeps the older receipt in the state, so the record is rebuilt.
-    """
-    # `without_void_attempts` clears the attempts if they do not count from the receipt in `observed`.
-    counts_from_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
-    return start_record(document, desired, observed) if counts_from_other_receipt else document
-
-
-def _with_stored_hold(document: DesiredUnit | None, desired: DesiredUnit | None) -> DesiredUnit | None:
-    if document is None or desired is None or desired.lifecycle is not LifecycleState.HELD:
-        return document
-    return replace(document, lifecycle=LifecycleState.HELD, hold=desired.hold, deletion=desired.deletion)
-
-
-def _identity(entry: DeadRunEntry, observed: ObservedUnit | None) -> UnitIdentity | None:
-    if entry.document is not None:
-        return entry.document.unit
-    return observed.unit if observed else None
+def describe_breaks(breaks: Collection[Break]) -> dict[str, object]:
+    """Build a summary's `leaseBroken` field: the last break, with previous ones under `earlier`."""
+    if not breaks:
+        return {}
+    *earlier, last = (_describe_break(lease_break) for lease_break in breaks)
+    return {"leaseBroken": {**last, "earlier": earlier} if earlier else last}
 
 
 def _describe_break(lease_break: Break) -> dict[str, object]:

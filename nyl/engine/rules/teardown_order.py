@@ -1,4 +1,9 @@
-"""Put consumers before their producers in a teardown."""
+"""Tear down consumers before their producers, and keep the producers of a unit whose resources remain.
+
+If `app` uses `db`, `teardown_order` returns `("app", "db")`. During a run, `LeavingGraph.wait` makes `db` wait, until
+`LeavingGraph.complete` reports that `app` is gone. If `nyl teardown --all` keeps the resources of `app` instead,
+`protecting_units` and `needed_producers` keep `db` too.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence, Set
 
@@ -8,28 +13,24 @@ Needs = Mapping[str, frozenset[str]]
 """Unit -> the units of its environment that it depends on."""
 
 
-def protecting_units(
-    needs: Mapping[str, Set[str]],
-    order: Iterable[str],
-    keeping: Set[str],
-    torn_down: Set[str],
-    foreign: Mapping[str, Sequence[str]] | None = None,
-) -> dict[str, tuple[str, ...]]:
-    """Map each unit that must stay in the state to the producers that it protects from a teardown.
-
-    Suppose that `nyl teardown --all` keeps the resources of `db`, which uses `net`. A released unit leaves no record of
-    its producers, so a repeated command would destroy `net`. The result is `{"db": ("net",)}`, and `db` stays recorded.
-
-    Here, `keeping` has `db`, and `torn_down` has `net`. `order` lists producers first, and `foreign` has each unit's
-    producers in other environments.
-    """
-    protects: dict[str, tuple[str, ...]] = {}
-    for unit in order:
-        producers = sorted(need for need in needs[unit] if need in torn_down or need in protects)
-        producers += (foreign or {}).get(unit, ())
-        if unit in keeping and producers:
-            protects[unit] = tuple(producers)
-    return protects
+def teardown_order(needs: Needs) -> tuple[str, ...]:
+    """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
+    consumers = dependents_of(needs)
+    remaining = set(needs)
+    order = list[str]()
+    candidates = set(needs)
+    while remaining:
+        unused = sorted(name for name in candidates & remaining if not consumers[name])
+        if not unused:
+            unused = [min(remaining)]
+        order += unused
+        remaining.difference_update(unused)
+        # Only the producers of these units can have become unused.
+        candidates = {producer for name in unused for producer in needs[name]}
+        for name in unused:
+            for producer in needs[name]:
+                consumers[producer].remove(name)
+    return tuple(order)
 
 
 class LeavingGraph:
@@ -71,36 +72,40 @@ def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leavin
     """
     found = set[str]()
     seen = {unit}
-    pending = [unit]
-    while pending:
-        producer = pending.pop()
-        users = consumers.get(producer, frozenset[str]()) - seen
-        seen |= users
-        found |= users & leaving
-        pending += users - leaving
+    queue = [unit]
+    while queue:
+        producer = queue.pop()
+        unseen = consumers.get(producer, frozenset[str]()) - seen
+        seen |= unseen
+        found |= unseen & leaving
+        queue += unseen - leaving
     if not found:
         return frozenset()
     return frozenset(found - reachable(unit, lambda name: needs.get(name, ())))
 
 
-def teardown_order(needs: Needs) -> tuple[str, ...]:
-    """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
-    consumers = dependents_of(needs)
-    remaining = set(needs)
-    order = list[str]()
-    candidates = set(needs)
-    while remaining:
-        unused = sorted(name for name in candidates & remaining if not consumers[name])
-        if not unused:
-            unused = [min(remaining)]
-        order += unused
-        remaining.difference_update(unused)
-        # Only the producers of these units can have become unused.
-        candidates = {need for name in unused for need in needs[name]}
-        for name in unused:
-            for need in needs[name]:
-                consumers[need].remove(name)
-    return tuple(order)
+def protecting_units(
+    needs: Mapping[str, Set[str]],
+    order: Iterable[str],
+    keeping: Set[str],
+    torn_down: Set[str],
+    foreign: Mapping[str, Sequence[str]] | None = None,
+) -> dict[str, tuple[str, ...]]:
+    """Map each unit that must stay in the state to the producers that it protects from a teardown.
+
+    Suppose that `nyl teardown --all` keeps the resources of `db`, which uses `net`. A released unit leaves no record of
+    its producers, so a repeated command would destroy `net`. The result is `{"db": ("net",)}`, and `db` stays recorded.
+
+    Here, `keeping` has `db`, and `torn_down` has `net`. `order` lists producers first, and `foreign` has each unit's
+    producers in other environments.
+    """
+    protects: dict[str, tuple[str, ...]] = {}
+    for unit in order:
+        producers = sorted(name for name in needs[unit] if name in torn_down or name in protects)
+        producers += (foreign or {}).get(unit, ())
+        if unit in keeping and producers:
+            protects[unit] = tuple(producers)
+    return protects
 
 
 def needed_producers(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:

@@ -3,7 +3,7 @@
 A promotion passes a version along a PromotionPath, or "path". Here, a `Version` is the part that the target receives:
 the source commit and the promoted values. Suppose that commit B goes from dev through staging to prod:
 
-* If B failed a test in one of these "stages", `standing_failure` rejects it, and its descendants until one passes.
+* If B failed a test in one of these environments, `standing_failure` rejects it, and its descendants until one passes.
 * If a stage has rolled back from B, `rejecting_rollback` rejects it until it is promoted there again.
 * `is_overridden` finds the rejections that a person has accepted in a promotion.
 

@@ -95,7 +95,7 @@ def entry(left: Checkpoint | None = None, ending: DeadRunCause = DeadRunCause.BR
     ],
 )
 def test_the_checkpoints_of_a_dead_run(left: Checkpoint, key: str | None, verdict: ImportDecision) -> None:
-    assert decide_import(entry(left), key, None, newer=False) == verdict
+    assert decide_import(entry(left), key, None, is_outdated=False) == verdict
 
 
 @pytest.mark.parametrize(
@@ -110,7 +110,7 @@ def test_the_checkpoints_of_a_dead_run(left: Checkpoint, key: str | None, verdic
 )
 def test_the_work_in_progress_of_a_dead_run(ending: DeadRunCause, document: object, reason: str) -> None:
     left = entry(None, ending, document=document)
-    assert decide_import(left, KEY, None, newer=False) == ImportDecision(ImportOutcome.UNCERTAIN, reason)
+    assert decide_import(left, KEY, None, is_outdated=False) == ImportDecision(ImportOutcome.UNCERTAIN, reason)
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_the_work_in_progress_of_a_dead_run(ending: DeadRunCause, document: obje
     ],
 )
 def test_a_newer_result_is_never_overwritten(left: Checkpoint | None, recorded: object, fate: ImportOutcome) -> None:
-    assert decide_import(entry(left), KEY, recorded, newer=True) == ImportDecision(fate)  # type: ignore[arg-type]
+    assert decide_import(entry(left), KEY, recorded, is_outdated=True) == ImportDecision(fate)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(
@@ -218,7 +218,7 @@ def imported(*runs, stored=V1, recorded=APPLIED, key=KEY, newer=()):
         ended = {"left": {"db": left}} if left else {"executing": ["db"]}
         refs[f"run-{number}"] = run_ref(f"run-{number}", started={"db": document}, after=list(refs), **ended)
     state = snapshot((stored, recorded))
-    settled = take_over(state, refs, (), {run: {"db"} for run in newer}, NOW).settle("db", key, state)
+    settled = take_over(state, refs, (), {run: {"db"} for run in newer}, NOW).import_result("db", key, state)
     if settled is None:
         return stored, recorded
     return settled.document, settled.checkpoint.observed if settled.checkpoint else recorded

@@ -5,10 +5,10 @@ from nyl.engine.rules.previews import (
     DeployedScript,
     Teardown,
     adds_own_claim,
+    declared_owner_of,
     may_be_foreign,
     may_be_own,
-    may_have_owner,
-    owner_of,
+    may_have_declared_owner,
     teardown_candidates,
 )
 from nyl.state.model.documents import Attempts
@@ -63,7 +63,7 @@ def teardown(command_lines=(), teardown_lines=(), **unit):
     },
 )
 def test_a_declared_command_owns_the_resources_of_an_equal_teardown(own, declared, is_shared):
-    assert (owner_of(own, [deployed("dev", **declared)]) is not None) == is_shared
+    assert (declared_owner_of(own, [deployed("dev", **declared)]) is not None) == is_shared
 
 
 @table(
@@ -99,7 +99,7 @@ def test_a_failed_push_needs_the_name_of_the_preview_to_change_a_teardown(failed
     },
 )
 def test_declared_environments_are_read_only_for_a_teardown_that_may_be_theirs(own, expected):
-    assert may_have_owner(own) is expected
+    assert may_have_declared_owner(own) is expected
 
 
 @table(
