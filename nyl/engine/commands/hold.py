@@ -146,7 +146,7 @@ def _send(
     identity = commit_identity(workspace, operation.author)
     new_hold = request.hold_by(Actor(identity, run, workspace.clock.now()))
     store = state_of(workspace, operation.environment)
-    if not store.send_holds(run, dict.fromkeys(request.units, new_hold), identity, occupied.tips):
+    if not store.send_holds(run, dict.fromkeys(request.units, new_hold), identity, occupied.fetched):
         return None
     details = {"held": sorted(request.units), "writtenBy": f"run {run}, which holds {operation.environment} now"}
     section = EnvironmentReport(operation.environment)

@@ -53,10 +53,10 @@ def show_lease(workspace: Workspace, environment: str) -> Report:
     `evidence`, so that `nyl recover --accept` can use its checkpoint.
     """
     access = recorded_store(workspace, environment).access
-    tips = access.fetch_tips()  # One fetch returns the commits of all the environment's refs.
-    lease = access.lease(tips)
-    evidence_runs = sorted(tips.of_runs(RunRefKind.EVIDENCE))
-    runs = access.coordination.runs(tips, known={})
+    fetched = access.fetch_tips()  # One fetch returns the commits of all the environment's refs.
+    lease = access.lease(fetched)
+    evidence_runs = sorted(fetched.of_runs(RunRefKind.EVIDENCE))
+    runs = access.coordination.runs(fetched, known={})
     details: dict[str, Any] = {
         "lease": _lease_document(lease) if lease else None,
         "runs": [_run_document(runs[run]) for run in sorted(runs)],
@@ -150,13 +150,13 @@ def _find_undeclared(states: States, name: str, unknown_name: NylError) -> State
     store = states.unchecked_at(name, default_location)
     access = store.access
     try:
-        tips = access.fetch_tips()
+        fetched = access.fetch_tips()
     except NylError as unreachable:
         raise _lookup_error(unknown_name, unreachable) from unreachable
-    if not tips.commits:
+    if not fetched.commits:
         return None
     # Read state.yaml, the *record*, from a state branch. It specifies the state's refs, or where the state has moved.
-    state_commits = [commit for ref in store.refs.state if (commit := tips.at(ref))]
+    state_commits = [commit for ref in store.refs.state if (commit := fetched.at(ref))]
     records = (access.documents.record(commit) for commit in state_commits)
     record = next((each for each in records if each), None)
     if record is None:

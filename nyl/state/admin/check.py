@@ -80,14 +80,14 @@ def check(access: StateAccess) -> CheckResult:
 
     Raises NYL-STATE-MISSING, NYL-STATE-DIVERGED and NYL-REMOTE-UNAVAILABLE. Other problems are part of the result.
     """
-    tips, (desired, observed) = _fetch_state(access)
+    fetched, (desired, observed) = _fetch_state(access)
     outcomes = [*_check_files(access, desired, DESIRED_ROLES), *_check_files(access, observed, OBSERVED_ROLES)]
     checked = [outcome for outcome in outcomes if isinstance(outcome, _CheckedFile)]
     problems = [outcome for outcome in outcomes if isinstance(outcome, NylError)]
     problems.extend(_artifact_problems(checked))
     located = [LocatedDocument(entry.file.unit, entry.file.name, entry.origin, entry.document) for entry in checked]
     problems.extend(relation_problems(located))
-    problems.extend(_unreadable_refs(access, tips))
+    problems.extend(_unreadable_refs(access, fetched))
     histories = list(_check_histories(access, desired, observed))
     problems.extend(problem for history in histories for problem in history.problems)
     return CheckResult(len(checked), sum(history.commits for history in histories), tuple(problems))
@@ -98,13 +98,13 @@ def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
 
     `state_commits` fails if the two state refs disagree. A fetch can see half of a push, so retry once.
     """
-    tips = access.fetch_tips()
-    access.fetch_history(*tips.state)
+    fetched = access.fetch_tips()
+    access.fetch_history(*fetched.state)
     try:
-        return tips, access.state_commits(tips, limit=None)
+        return fetched, access.state_commits(fetched, limit=None)
     except NylError:
-        tips = access.fetch_tips()
-        return tips, access.state_commits(tips, limit=None)
+        fetched = access.fetch_tips()
+        return fetched, access.state_commits(fetched, limit=None)
 
 
 def _check_files(access: StateAccess, commit: str, roles: frozenset[FileRole]) -> Iterator[_CheckedFile | NylError]:
@@ -170,16 +170,16 @@ def _artifact_problems(checked: list[_CheckedFile]) -> Iterator[NylError]:
             yield corrupt(artifact.origin, "no receipt lists this artifact")
 
 
-def _unreadable_refs(access: StateAccess, tips: RefTips) -> Iterator[NylError]:
+def _unreadable_refs(access: StateAccess, fetched: RefTips) -> Iterator[NylError]:
     """Yield an error for the lease and for each per-run ref that cannot be read.
 
     An evidence ref keeps the run ref of an imported run, and a signals ref has the holds that were sent to a run.
     """
     reader = access.coordination
-    reads: list[Callable[[], object]] = [partial(reader.lease, tips.lease)] if tips.lease else []
+    reads: list[Callable[[], object]] = [partial(reader.lease, fetched.lease)] if fetched.lease else []
     for kind in (RunRefKind.RUNS, RunRefKind.EVIDENCE):
-        reads += [partial(reader.run, run, commit) for run, commit in tips.of_runs(kind).items()]
-    reads += [partial(reader.holds, run, commit) for run, commit in tips.of_runs(RunRefKind.SIGNALS).items()]
+        reads += [partial(reader.run, run, commit) for run, commit in fetched.of_runs(kind).items()]
+    reads += [partial(reader.holds, run, commit) for run, commit in fetched.of_runs(RunRefKind.SIGNALS).items()]
     for read in reads:
         try:
             read()

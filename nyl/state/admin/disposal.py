@@ -27,20 +27,20 @@ def delete_refs(access: StateAccess, request: RunRequest, wait: timedelta | None
 
 
 def _delete(access: StateAccess, leased: RefTips) -> bool:
-    tips = leased
+    fetched = leased
     refusals = 0
     refs = access.refs
     while True:
         result = access.push(
-            [RefUpdate(ref, None, at) for ref, at in tips.commits.items() if refs.is_own(ref)], "removal"
+            [RefUpdate(ref, None, at) for ref, at in fetched.commits.items() if refs.is_own(ref)], "removal"
         )
         if result.accepted:
             return True
         # The response may have been lost, or taking the lease may have deleted the refs of finished runs.
-        tips = access.fetch_tips()
-        if tips.lease != leased.lease:
-            return not tips.state
-        if tips.commits.items() - leased.commits.items():
+        fetched = access.fetch_tips()
+        if fetched.lease != leased.lease:
+            return not fetched.state
+        if fetched.commits.items() - leased.commits.items():
             return False
         refusals += 1
         access.check_refusals(refusals, result)

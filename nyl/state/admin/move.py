@@ -57,24 +57,24 @@ def copy_state(
     lost the lease that distinguishes it from the target, and NYL-PUSH-REFUSED.
     """
     _check_distinct(source, target, snapshot)
-    tips = target.fetch_tips()
+    fetched = target.fetch_tips()
     refs = target.refs
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
-    target.fetch_history(*tips.state)
-    is_mirror = _is_mirror(source, target, tips, snapshot)
+    target.fetch_history(*fetched.state)
+    is_mirror = _is_mirror(source, target, fetched, snapshot)
     if not is_mirror:
-        if _is_already_copied(target, tips, snapshot):
-            return {ref: tips.commits[ref] for ref in refs.state}
-        check_free(target, tips)  # Raises unless the refs can take a new state.
+        if _is_already_copied(target, fetched, snapshot):
+            return {ref: fetched.commits[ref] for ref in refs.state}
+        check_free(target, fetched)  # Raises unless the refs can take a new state.
     # Evidence refs keep the checkpoints that an uncertain unit may need.
     evidence = {refs.evidence(run): ref.commit for run, ref in snapshot.evidence.items()}
     for commit in dict.fromkeys((snapshot.desired_commit, snapshot.observed_commit, *evidence.values())):
         hand_over(commit, giver=source.repository, taker=target.repository)  # Copies the Git objects between clones.
     # A mirror's tips are already in the source's history, so the new commits need only the source's tips as parents.
-    tips_to_build_on = {} if is_mirror else tips.commits
+    tips_to_build_on = {} if is_mirror else fetched.commits
     commits = _write_move_commits(source, target, tips_to_build_on, snapshot, arrival)
-    updates = [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in commits.items()]
-    updates += [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in evidence.items()]
+    updates = [RefUpdate(ref, commit, fetched.at(ref)) for ref, commit in commits.items()]
+    updates += [RefUpdate(ref, commit, fetched.at(ref)) for ref, commit in evidence.items()]
     return _push(target, updates, commits)
 
 
@@ -86,10 +86,10 @@ def copy_renamed(
     `renamed` has the documents with the new name. Evidence refs are not copied, so the caller must check that no unit
     needs one. Raises NYL-STATE-EXISTS if the copy would overwrite other results, NYL-LEASE-HELD and NYL-PUSH-REFUSED.
     """
-    tips = target.fetch_tips()
+    fetched = target.fetch_tips()
     paths = target.paths
     halves = _halves(target, snapshot)
-    target.check_lease_available(tips)
+    target.check_lease_available(fetched)
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     files_by_ref = {ref: FileChanges() for ref in target.refs.state}
     desired, observed = halves
@@ -103,16 +103,16 @@ def copy_renamed(
     # Write one commit per ref. Its parents are the target's tip, if there is one, and the source's commits.
     commit_specs = []
     for ref, new_files in files_by_ref.items():
-        tip = tips.at(ref)
-        old_paths = _replaceable_files(target, tips, tip, new_files) if tip else []
+        tip = fetched.at(ref)
+        old_paths = _replaceable_files(target, fetched, tip, new_files) if tip else []
         deletions: FileChanges = dict.fromkeys(old_paths, None)
         parents = _parents(tip, [half for half in halves if half.ref == ref])
         commit_specs.append(committer.spec(message, deletions | new_files, parents, from_nothing=tip is None))
     commits = dict(zip(files_by_ref, target.writer.write(commit_specs), strict=True))
-    return _push(target, [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in commits.items()], commits)
+    return _push(target, [RefUpdate(ref, commit, fetched.at(ref)) for ref, commit in commits.items()], commits)
 
 
-def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, new_files: FileChanges) -> list[str]:
+def _replaceable_files(target: StateAccess, fetched: RefTips, tip: str, new_files: FileChanges) -> list[str]:
     """Return the paths of the target state's files at `tip`, which `new_files` may replace.
 
     That is allowed if the state was deleted or moved away, is empty, or is the copy from an interrupted attempt. Raises
@@ -123,7 +123,7 @@ def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, new_files: 
     tree = {path: entry.oid for path, entry in target.documents.tree(tip).items() if paths.owns(path)}
     if record is None:  # There is no state.yaml.
         if not was_state_deleted(target, tip):
-            check_free(target, tips)
+            check_free(target, fetched)
     elif record.moved is None:  # The state is active, so it must be empty or an earlier copy.
         contents = target.documents.contents(tree.values())
         # Apart from these two records, an empty state has no files, and an earlier copy has only `new_files`.
@@ -131,7 +131,7 @@ def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, new_files: 
         has_other_results = any(contents[tree[path]] != new_files.get(path) for path in compared_paths)
         name = target.refs.environment
         # A run ref can have results that the files do not show yet.
-        if has_other_results or record.environment != name or tips.of_runs(RunRefKind.RUNS):
+        if has_other_results or record.environment != name or fetched.of_runs(RunRefKind.RUNS):
             raise NylError(
                 Code.STATE_EXISTS,
                 f"The state of {record.environment} on {' and '.join(target.refs.state)} is already in use.",
@@ -186,11 +186,11 @@ def _check_distinct(source: StateAccess, target: StateAccess, snapshot: StateSna
         raise lease_lost(source.refs, snapshot.lease.run if snapshot.lease else "", saved=False)
 
 
-def _is_mirror(source: StateAccess, target: StateAccess, tips: RefTips, snapshot: StateSnapshot) -> bool:
+def _is_mirror(source: StateAccess, target: StateAccess, fetched: RefTips, snapshot: StateSnapshot) -> bool:
     """Return whether the target is a current or outdated mirror: its tips are all in the source's history."""
 
     def is_contained(half: _Half) -> bool:
-        tip = tips.at(half.ref)
+        tip = fetched.at(half.ref)
         if tip is None or source.repository.resolve(tip) is None:
             return False
         return source.seen.contains(half.commit, ancestor=tip)
@@ -198,10 +198,10 @@ def _is_mirror(source: StateAccess, target: StateAccess, tips: RefTips, snapshot
     return all(map(is_contained, _halves(target, snapshot)))
 
 
-def _is_already_copied(target: StateAccess, tips: RefTips, snapshot: StateSnapshot) -> bool:
+def _is_already_copied(target: StateAccess, fetched: RefTips, snapshot: StateSnapshot) -> bool:
     """Return whether an earlier attempt has pushed the copy: the target has a state that descends from `snapshot`."""
     for half in _halves(target, snapshot):
-        tip = tips.at(half.ref)
+        tip = fetched.at(half.ref)
         if tip is None or target.documents.find(tip, target.paths.state) is None:
             return False
         if target.repository.resolve(half.commit) is None or not target.seen.contains(tip, ancestor=half.commit):

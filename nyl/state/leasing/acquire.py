@@ -200,17 +200,17 @@ class _Acquisition:
                 push = prepare_lease(self._access, request, replaced)
             position = push.position
             self._known_runs[request.run] = RunRef(commit=position.run_tip, record=position.run)
-            result, tips = self._push_and_fetch(push)
-            has_lease = tips.lease == position.lease_commit
+            result, fetched = self._push_and_fetch(push)
+            has_lease = fetched.lease == position.lease_commit
             if has_lease:
-                grant = self._grant_or_withdraw(position, tips, replaced)
+                grant = self._grant_or_withdraw(position, fetched, replaced)
                 if grant is not None:
                     return grant
                 # Another run's ref blocks this run, so the lease was released again. Fetch, and wait for the other run.
-                tips = self._access.fetch_tips()
+                fetched = self._access.fetch_tips()
             else:
-                self._handle_failed_push(position, result, tips, expected_lease=replaced.commit)
-            replaced = self._wait_until_available(tips)
+                self._handle_failed_push(position, result, fetched, expected_lease=replaced.commit)
+            replaced = self._wait_until_available(fetched)
 
     @property
     def _committer(self) -> Committer:
@@ -229,15 +229,15 @@ class _Acquisition:
             raise
 
     def _handle_failed_push(
-        self, position: Position, result: PushResult, tips: RefTips, *, expected_lease: str | None
+        self, position: Position, result: PushResult, fetched: RefTips, *, expected_lease: str | None
     ) -> None:
         """Clean up after a push that did not obtain the lease. Raise NYL-PUSH-REFUSED if a retry would not help."""
-        self._delete_run_refs(tips, position)
+        self._delete_run_refs(fetched, position)
         # The remote accepted the lease but does not list it. Other runs could not see it either.
-        if result.accepted and tips.lease is None:
+        if result.accepted and fetched.lease is None:
             withdraw(self._access, self._committer, position, self._known_runs)
             raise coordination_hidden(self._access.refs)
-        has_lease_moved = tips.lease != expected_lease
+        has_lease_moved = fetched.lease != expected_lease
         if has_lease_moved:  # Another writer explains the failure.
             self._refusals = 0
             return
@@ -247,18 +247,18 @@ class _Acquisition:
         self._refusals += 1
         next(self._retry_pauses)  # Sleep before the next push.
 
-    def _delete_run_refs(self, tips: RefTips, position: Position) -> None:
+    def _delete_run_refs(self, fetched: RefTips, position: Position) -> None:
         """Delete this run's run and signals refs, if the remote accepted them but rejected the lease."""
         refs = self._access.refs
         commit = position.run_commit
-        existing = [ref for ref in (refs.run(self._request.run), refs.signals(self._request.run)) if tips.at(ref)]
+        existing = [ref for ref in (refs.run(self._request.run), refs.signals(self._request.run)) if fetched.at(ref)]
         if existing and commit is not None:
             self._access.push([RefUpdate(ref, new=None, expected=commit) for ref in existing], "withdrawal")
 
-    def _grant_or_withdraw(self, position: Position, tips: RefTips, replaced: Leftovers) -> Grant | None:
+    def _grant_or_withdraw(self, position: Position, fetched: RefTips, replaced: Leftovers) -> Grant | None:
         """Return the grant. If there is none, release the lease and delete this run's refs."""
         try:
-            grant = self._grant(position, tips, replaced)
+            grant = self._grant(position, fetched, replaced)
         except BaseException:
             withdraw_quietly(self._access, self._committer, position, self._known_runs)
             raise
@@ -266,36 +266,36 @@ class _Acquisition:
             withdraw(self._access, self._committer, position, self._known_runs)
         return grant
 
-    def _grant(self, position: Position, tips: RefTips, replaced: Leftovers) -> Grant | None:
+    def _grant(self, position: Position, fetched: RefTips, replaced: Leftovers) -> Grant | None:
         """Return the grant for a lease that this run has just taken, or None if another run's ref blocks it.
 
         A run ref can exist without a lease. For example, a cancelled run releases its lease but leaves its results.
         """
-        assessment, other_runs, holds = self._read_status(tips, replaced.lease)
+        assessment, other_runs, holds = self._read_status(fetched, replaced.lease)
         if not self._is_available(assessment):
             return None
         # The fetch may show more refs with nothing to import than the push has deleted. Try to delete those too.
         already_pushed = set(replaced.tidying)
-        deletions = leftovers(tips, replaced.lease, assessment, runs_with_holds=holds).tidying
+        deletions = leftovers(fetched, replaced.lease, assessment, runs_with_holds=holds).tidying
         remaining_deletions = [update for update in deletions if update not in already_pushed]
         if remaining_deletions:
             self._access.push(remaining_deletions, "tidying")
         runs_to_import = {run: other_runs[run] for run in assessment.dead_runs}
-        return Grant(position, tips, runs=runs_to_import, holds=holds, replaced=replaced.lease)
+        return Grant(position, fetched, runs=runs_to_import, holds=holds, replaced=replaced.lease)
 
-    def _wait_until_available(self, tips: RefTips) -> Leftovers:
+    def _wait_until_available(self, fetched: RefTips) -> Leftovers:
         """Poll until the lease can be taken, and return the lease and the refs that the next push must replace."""
         for attempt in attempts(self._pause, limit=None, backoff=_POLLING):
             if attempt > 1:
-                tips = self._access.fetch_tips()
-            lease = self._access.lease(tips)
-            assessment, _, holds = self._read_status(tips, lease)
+                fetched = self._access.fetch_tips()
+            lease = self._access.lease(fetched)
+            assessment, _, holds = self._read_status(fetched, lease)
             if self._is_available(assessment):
-                return leftovers(tips, lease, assessment, runs_with_holds=holds)
+                return leftovers(fetched, lease, assessment, runs_with_holds=holds)
             if self._access.clock.monotonic() >= self._wait_deadline:
                 break
             self._report_wait(assessment)
-        raise lease_unavailable(tips, assessment, self._wait)
+        raise lease_unavailable(fetched, assessment, self._wait)
 
     def _pause(self, seconds: float) -> None:
         clock = self._access.clock
@@ -304,7 +304,7 @@ class _Acquisition:
             raise lease_wait_cancelled(self._access.refs)
 
     def _read_status(
-        self, tips: RefTips, lease: Lease | None
+        self, fetched: RefTips, lease: Lease | None
     ) -> tuple[LeaseAssessment, dict[str, RunRef], dict[str, dict[str, Hold]]]:
         """Return whether the lease is available, the other runs by ID, and the unrecorded holds by run and unit.
 
@@ -313,12 +313,12 @@ class _Acquisition:
         own_run = self._request.run
         reader = self._access.coordination
         now = self._access.clock.now()
-        self._known_runs = reader.runs(tips, self._known_runs)
+        self._known_runs = reader.runs(fetched, self._known_runs)
         other_runs = {run: ref for run, ref in self._known_runs.items() if run != own_run}
         # Reading the server's time costs a round trip, so it is read only when a deadline decides.
         if _has_passed_deadline(lease, other_runs, now):
             now += -self._clock_lead  # An Instant cannot subtract a duration.
-        signals_tips = {run: commit for run, commit in tips.of_runs(RunRefKind.SIGNALS).items() if run != own_run}
+        signals_tips = {run: commit for run, commit in fetched.of_runs(RunRefKind.SIGNALS).items() if run != own_run}
         live_runs = other_runs.keys() - dead_runs(lease, other_runs, now)
         holds = reader.unrecorded_holds(signals_tips, lease, live_runs)
         assessment = assess_lease(lease, other_runs, now, signalled=frozenset(holds))

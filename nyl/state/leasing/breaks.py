@@ -49,14 +49,14 @@ def break_lease(
     holder that is found is broken.
     """
     refs = access.refs
-    tips = access.fetch_tips()
+    fetched = access.fetch_tips()
     refusals = 0
-    check(tips)
+    check(fetched)
     for _ in range(_BREAK_TRIES):
         now = access.clock.now()
-        lease_commit = tips.lease
+        lease_commit = fetched.lease
         lease = access.coordination.lease(lease_commit) if lease_commit else None
-        holder = _lease_to_break(refs, lease, access.coordination.runs(tips, {}), now)
+        holder = _lease_to_break(refs, lease, access.coordination.runs(fetched, {}), now)
         if holder is None:
             return None
         # Pin the holder, so that a retry never breaks the lease of a run that started in the meantime.
@@ -69,10 +69,10 @@ def break_lease(
         result = access.push([RefUpdate(refs.lease, broken_commit, lease_commit)], "break")
         if result.has_moved(refs.lease):
             return broken
-        tips = access.fetch_tips()
-        if tips.lease == broken_commit:  # the push succeeded, although its response did not show that
+        fetched = access.fetch_tips()
+        if fetched.lease == broken_commit:  # the push succeeded, although its response did not show that
             return broken
-        refusals = 0 if tips.lease != lease_commit else refusals + 1
+        refusals = 0 if fetched.lease != lease_commit else refusals + 1
         access.check_refusals(refusals, result)  # Raises after a few failures that no other writer explains.
     raise contended(refs, _BREAK_TRIES)
 

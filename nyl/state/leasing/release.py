@@ -95,7 +95,7 @@ class LeaseRelease:
         """
         own_refs = self._own_refs
         unexplained_failures = 0
-        tips = self._grant.tips
+        fetched = self._grant.tips
         known_holds = dict(own_refs.holds)
         sent_lease_commits = set[str | None]()
         for _ in range(_RELEASE_ATTEMPTS):
@@ -104,14 +104,14 @@ class LeaseRelease:
             new_lease_commit = lease_after(self._access, own_refs.committer, own_refs.position, self._grant.runs)
             sent_lease_commits.add(new_lease_commit)
             updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals)
-            updates += self.imported_refs.updates(tips)
+            updates += self.imported_refs.updates(fetched)
             result = handover.release(self._access, updates) if handover else self._access.push(updates, "release")
             if own_refs.is_confirmed_by(result):
                 return True
-            tips = self._access.fetch_tips()
-            if self._shows_release(tips, new_run_commit, sent_lease_commits):
+            fetched = self._access.fetch_tips()
+            if self._shows_release(fetched, new_run_commit, sent_lease_commits):
                 return True
-            have_refs_moved = own_refs.catch_up(tips)
+            have_refs_moved = own_refs.catch_up(fetched)
             would_delete_new_holds = own_refs.holds != known_holds and not keep_signals
             if would_delete_new_holds:
                 if new_run_commit is None:
@@ -121,15 +121,15 @@ class LeaseRelease:
             check_refusals(self._access, unexplained_failures, result)  # Raises after a few in a row.
         raise contended(self._access.refs, _RELEASE_ATTEMPTS)
 
-    def _shows_release(self, tips: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
-        """Check whether the fetched `tips` show that the lease is released, although no response has said so."""
+    def _shows_release(self, fetched: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
+        """Check whether a fetch shows that the lease is released, although no response has said so."""
         position = self._own_refs.position
         # After the transition commit, another run may take the lease. Any change of the ref then counts as a release.
-        if self.has_committed and tips.lease != position.lease_commit:
+        if self.has_committed and fetched.lease != position.lease_commit:
             return True
         # Otherwise, the lease and the run ref must have the values that one of the attempts pushed.
         run_ref = self._access.refs.run(position.run.run)
-        return tips.lease in sent_lease_commits and tips.at(run_ref) == new_run_commit
+        return fetched.lease in sent_lease_commits and fetched.at(run_ref) == new_run_commit
 
     def _own_updates(
         self, new_lease_commit: str | None, new_run_commit: str | None, keep_signals: bool
