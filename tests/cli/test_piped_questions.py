@@ -12,6 +12,7 @@ long, linux = pytest.mark.long, pytest.mark.linux
 TEARDOWN = "$NYL teardown -e dev --all"
 LOSS = "can lose data in dev:\n  cache: run its teardown\n"
 NEW_SESSION = f"{sys.executable} -c 'import subprocess, sys; subprocess.run(sys.argv[1:], start_new_session=True)'"
+SINGLE_KEYS = f"{sys.executable} -c 'import tty; tty.setcbreak(0)'"
 
 
 def deployed(world):
@@ -85,6 +86,12 @@ def test_xargs_is_asked_if_it_reopens_the_terminal(world):
 def test_an_unattended_job_is_not_asked(world, script):
     in_shell(world, script)
     assert is_deleted(world)
+
+
+def test_a_pager_gets_the_plan_instead_of_competing_for_the_answer(world):
+    in_shell(world, f"{SINGLE_KEYS}; {TEARDOWN} | cat > ../log", exits=2)
+    log = (world.tmp / "log").read_text()
+    assert ("teardown of cache" in log, "while a pager reads" in log, is_deleted(world)) == (True, True, False)
 
 
 @long

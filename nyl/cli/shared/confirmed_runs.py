@@ -10,7 +10,7 @@ One question at the start would not suffice, because a consumer's deletions may 
 run. A teardown is simpler: `confirm_teardown` plans it, and asks once before it starts.
 
 If stdout is a pipe or a file, as with `| tee log`, the plan and the question go to the terminal. The progress and the
-final report keep their destinations.
+final report keep their destinations. With `| less`, the pager could take the answer, so nyl stops without asking.
 """
 
 import sys
@@ -19,7 +19,7 @@ from functools import partial
 
 from nyl.action.github_run import approver_lookup, on_trusted_checkout
 from nyl.cli.shared.invocation import Finished, View, perform, present, stopping_signals
-from nyl.cli.shared.questions import confirm
+from nyl.cli.shared.questions import confirm, is_keyboard_taken
 from nyl.cli.signals import cancelling_signals
 from nyl.core.codes import Code
 from nyl.core.exits import Exit
@@ -41,6 +41,8 @@ from nyl.report.progress import ProgressMode
 from nyl.report.summaries import declined_summary, result_summary
 from nyl.report.terminal_layout import terminal_chunks
 
+_KEYBOARD_TAKEN = "\nnyl cannot ask for confirmation while a pager reads the keyboard. Run the command without it.\n"
+
 
 def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
     """Reconcile in passes, until no question remains. Returns exit code 2 if the person declines."""
@@ -58,6 +60,10 @@ def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
             if question is None:
                 summary = partial(result_summary, local=request.local)
                 return _present(finished, plans, view, terminal_chunks, summary)
+        if is_keyboard_taken(view):
+            exit_code = present(finished, ReportKind.RECONCILE, view)
+            view.write(_KEYBOARD_TAKEN)
+            return exit_code
         if not _ask(question, request, finished, plans, view):
             return _present_declined(question, finished, plans, view)
         earlier_passes = finished.report
@@ -82,6 +88,10 @@ def confirm_teardown(request: TeardownRequest, view: View) -> Exit:
     # After an error such as a mistyped unit or a policy's denial, there may be nothing to ask about.
     if plan.report.exit not in (Exit.OK, Exit.WAITING) and not any(map(rules.may_be_torn_down, units)):
         return present(plan, ReportKind.PLAN, plan_view)
+    if is_keyboard_taken(view):
+        present(plan, ReportKind.PLAN, plan_view)
+        view.write(_KEYBOARD_TAKEN)
+        return Exit.WAITING
     with output_on_terminal():
         present(plan, ReportKind.PLAN, plan_view)
         if confirm(f"\nTear down {enumerated(request.units) or 'all units'} in {request.environment}?"):

@@ -122,6 +122,14 @@ def test_a_piped_run_shows_its_deletion_on_the_terminal_and_applies_it_only_afte
 
 
 @long
+def test_a_pager_gets_the_deletion_and_its_approval_instead_of_a_question(shop):
+    shop.commit()
+    in_shell(shop, f"stty -icanon; $NYL {RECONCILE} 2>&1 | cat > ../log", exits=2)
+    log = (shop.tmp / "log").read_text()
+    assert (DELETION in log, "--approve db=" in log, resources(shop)) == (True, True, 2)
+
+
+@long
 def test_a_log_of_both_streams_gets_the_confirmed_plan_but_not_the_question(shop):
     shop.commit()
     assert in_shell(shop, f"$NYL {RECONCILE} > ../log 2>&1", YES).text.count(DELETION) == 1
