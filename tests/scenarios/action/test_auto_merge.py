@@ -66,7 +66,8 @@ def github(data):
         github = Hosting(host)
         data.remove()
         assert github.propose(), github.log
-        assert ADVICE in github.api.comments[-1].body
+        # The plan says that a teardown needs `nyl-approve`, because it cannot know about the edited workflow.
+        assert (ADVICE in github.api.comments[-1].body) is isinstance(data, Volume)
         yield github
 
 
