@@ -14,8 +14,8 @@ from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.text import with_article
 from nyl.engine.commands.exec import ToolOutcome, run_unit_tool
 from nyl.engine.execution.executor import open_executor
-from nyl.engine.model.requests import no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.model.selectors import no_such_unit
 from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits

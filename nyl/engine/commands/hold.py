@@ -19,8 +19,8 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import NAME_RULE, did_you_mean, is_name
 from nyl.engine.commands.run_import import Imported, operate_after_import
-from nyl.engine.model.requests import no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.model.selectors import no_such_unit
 from nyl.engine.prepare.environment_lookup import environment_named, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.exec_repairs import repair_approval_warning, repair_of

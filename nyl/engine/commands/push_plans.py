@@ -17,8 +17,9 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.engine.commands.pre_push import CheckedProject
-from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice, select_environments
+from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.model.selectors import select_environments
 from nyl.engine.planning.planner import plan
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace

@@ -48,8 +48,9 @@ from nyl.engine.commands.verify_reports import (
     with_recorded_health_checks,
 )
 from nyl.engine.execution.executor import UnitExecutor, open_executor
-from nyl.engine.model.requests import SourceChoice, VerifyRequest, check_unit_names, units_by_environment
+from nyl.engine.model.requests import SourceChoice, VerifyRequest
 from nyl.engine.model.results import AttestationReport, EnvironmentReport, Finding, Report, ReportKind, UnitReport
+from nyl.engine.model.selectors import check_unit_names, units_by_environment
 from nyl.engine.prepare.environment import checkout_warning
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits

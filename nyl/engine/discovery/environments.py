@@ -19,7 +19,8 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.yaml.io import dump
 from nyl.engine.discovery.units import TargetEnvironments
-from nyl.engine.model.requests import Selection, select_environments
+from nyl.engine.model.requests import Selection
+from nyl.engine.model.selectors import select_environments
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.editing.resources import (
     Edit,

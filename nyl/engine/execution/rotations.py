@@ -40,8 +40,8 @@ from nyl.engine.rules.deployment import failed_executions
 from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.kept_versions import keeping_version, kept_version
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.next_steps import RunOptions, with_run_options
 from nyl.engine.rules.rotations import OldSecret, Response, obstacles, withheld_keys
+from nyl.engine.rules.run_options import RunOptions, with_run_options
 from nyl.project.resources import EnvironmentSource
 from nyl.project.units import IMAGE_KIND, is_forward_only
 from nyl.state.model.documents import Condition, ConditionState, LifecycleState, ObservedUnit, Receipt

@@ -22,8 +22,9 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.events import Step
-from nyl.engine.model.requests import Selection, units_by_environment
+from nyl.engine.model.requests import Selection
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
+from nyl.engine.model.selectors import units_by_environment
 from nyl.engine.planning.driver_plans import collect_driver_plans, plannable_teardowns
 from nyl.engine.prepare.environment_lookup import selected_environments
 from nyl.engine.prepare.invocation import Invocation

@@ -8,7 +8,8 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.core.sentences import Sentence, preview_command
 from nyl.core.structs import replace
 from nyl.core.text import is_name
-from nyl.engine.model.requests import Selection, select_environments
+from nyl.engine.model.requests import Selection
+from nyl.engine.model.selectors import select_environments
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.loading.environments import build_preview

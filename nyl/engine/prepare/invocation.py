@@ -20,7 +20,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import Job, WorkerPool
 from nyl.engine.model.events import Step
-from nyl.engine.model.requests import Selection, SourceChoice, order_environments
+from nyl.engine.model.requests import Selection, SourceChoice
+from nyl.engine.model.selectors import order_environments
 from nyl.engine.model.unit_graph import cycle_of
 from nyl.engine.prepare.declaration_checks import check_environment_readable
 from nyl.engine.prepare.environment import (

@@ -7,7 +7,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import with_article
-from nyl.engine.model.requests import no_such_unit
+from nyl.engine.model.selectors import no_such_unit
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.removal.removal_checks import check_decommission, current_commits
 from nyl.engine.removal.teardowns import LifecycleWork

@@ -18,7 +18,7 @@ from nyl.core.canonical import is_digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Clauses, phrased
-from nyl.engine.model.requests import unit_option
+from nyl.engine.model.selectors import unit_option
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.rules.permissions import Consent, plan_differs
 from nyl.project.units import ApprovalBinding, ApprovalPolicy

@@ -20,8 +20,9 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
-from nyl.engine.model.requests import ApprovalChoice, Confirmation, ReconcileRequest, unit_option
+from nyl.engine.model.requests import ApprovalChoice, Confirmation, ReconcileRequest
 from nyl.engine.model.results import Action, EnvironmentReport, Report, Result, UnitReport
+from nyl.engine.model.selectors import unit_option
 from nyl.engine.model.stops import Cause
 from nyl.project.resources import Enforcement
 

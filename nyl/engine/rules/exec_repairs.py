@@ -15,7 +15,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import with_article
-from nyl.engine.model.requests import no_such_unit
+from nyl.engine.model.selectors import no_such_unit
 from nyl.engine.model.stops import GrantedOptions
 from nyl.engine.rules.next_steps import approving
 from nyl.project.units import TERRAFORM_KINDS, ApprovalBinding, ApprovalPolicy

@@ -11,7 +11,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import Sentence
 from nyl.core.structs import replace
-from nyl.engine.rules.next_steps import RunOptions, with_run_options
+from nyl.engine.rules.run_options import RunOptions, with_run_options
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit, SourceOverride
 

@@ -45,9 +45,9 @@ from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.conditions import former_incarnation_warnings, with_rollback_fix
 from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.kept_versions import keeping_version
-from nyl.engine.rules.next_steps import RunOptions, with_run_options
 from nyl.engine.rules.pause_messages import pause_warning, resume_step, resumed_warning, source_step
 from nyl.engine.rules.reviewed_plan import new_plan_fix
+from nyl.engine.rules.run_options import RunOptions, with_run_options
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
 from nyl.engine.run.finished_run import FinishedRun
 from nyl.engine.run.standing_warnings import standing_warnings

@@ -30,7 +30,7 @@ from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger, consumed_refs
 from nyl.engine.rules.lifecycle import Kind
-from nyl.engine.rules.next_steps import RunOptions
+from nyl.engine.rules.run_options import RunOptions
 from nyl.engine.run.pauses import PauseChange
 from nyl.state.model.snapshot import Consumption
 

@@ -13,7 +13,7 @@ from nyl.engine.model.results import UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.next_steps import RunOptions, with_run_options
+from nyl.engine.rules.run_options import RunOptions, with_run_options
 from nyl.project.config import unrendered_default_warnings
 
 _NO_OPTIONS = RunOptions()

@@ -5,8 +5,9 @@ from collections.abc import Mapping
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.execution.approvals import check_approvable, check_leaving
-from nyl.engine.model.requests import ReconcileRequest, check_unit_names, units_by_environment
+from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import EnvironmentReport
+from nyl.engine.model.selectors import check_unit_names, units_by_environment
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.rules.approvals import Approvals

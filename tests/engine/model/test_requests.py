@@ -4,13 +4,8 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.model.requests import (
-    Selection,
-    check_unit_names,
-    order_environments,
-    select_environments,
-    units_by_environment,
-)
+from nyl.engine.model.requests import Selection
+from nyl.engine.model.selectors import check_unit_names, order_environments, select_environments, units_by_environment
 from tests.engine.builders import environment, group
 
 ENVIRONMENTS = {
