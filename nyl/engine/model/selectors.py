@@ -1,4 +1,8 @@
-"""Find the environments and units that options select."""
+"""Find the environments and units that a command's options select, and reject unknown names.
+
+For `nyl plan -e dev --unit db`, `select_environments` finds `dev`, and `units_by_environment` assigns `db` to it.
+For the order of several environments, see docs/concepts/how-nyl-works.md.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence, Set
 
@@ -43,6 +47,17 @@ def select_environments(
             raise _unknown(f"EnvironmentGroup {name} does not match any Environment.", "", environments)
         chosen |= members
     return tuple(chosen[name] for name in sorted(chosen))
+
+
+def _declared_with_labels(environments: Iterable[Environment], labels: Mapping[str, str]) -> dict[str, Environment]:
+    return {env.name: env for env in environments if not env.is_preview and labels.items() <= env.labels.items()}
+
+
+def _unknown(message: str, name: str, known: Iterable[str], kind: str = "Environment") -> NylError:
+    names = sorted(known)
+    if kind == "Environment" and not names:
+        return NylError(Code.ENVIRONMENT_UNKNOWN, message, f"declare it with `nyl create environment {name or 'NAME'}`")
+    return NylError(Code.ENVIRONMENT_UNKNOWN, message, suggest(name, names, kind))
 
 
 def order_environments(dependencies: Mapping[str, Set[str]]) -> tuple[str, ...]:
@@ -113,17 +128,6 @@ def no_such_unit(environment: str, unit: str, known: Iterable[str], otherwise: s
         environment=environment,
         unit=unit,
     )
-
-
-def _unknown(message: str, name: str, known: Iterable[str], kind: str = "Environment") -> NylError:
-    names = sorted(known)
-    if kind == "Environment" and not names:
-        return NylError(Code.ENVIRONMENT_UNKNOWN, message, f"declare it with `nyl create environment {name or 'NAME'}`")
-    return NylError(Code.ENVIRONMENT_UNKNOWN, message, suggest(name, names, kind))
-
-
-def _declared_with_labels(environments: Iterable[Environment], labels: Mapping[str, str]) -> dict[str, Environment]:
-    return {env.name: env for env in environments if not env.is_preview and labels.items() <= env.labels.items()}
 
 
 def _usage_error(text: str, problem: str, unit: str) -> NylError:

@@ -1,4 +1,7 @@
-"""Repeat a run's options in the commands that continue it."""
+"""Repeat a run's source and limits in the commands that continue it, so that they do no other work.
+
+After a run with `--source v1 --unit db`, `with_run_options` adds both to `nyl reconcile -e dev` in the fix for `db`.
+"""
 
 import shlex
 from collections.abc import Iterable
@@ -29,16 +32,10 @@ class RunOptions(Struct, frozen=True):
     no_destroy: bool = False
 
 
-# Repeating a run's options
-
-
 def with_run_options(
     diagnostics: Iterable[Diagnostic], environment: str, options: RunOptions
 ) -> tuple[Diagnostic, ...]:
-    """Repeat a run's source and limits in the commands that continue it, so that they do no other work.
-
-    After a run with `--source v1 --unit db`, `nyl reconcile -e dev` in the fix for `db` gets those two options.
-    """
+    """Add a run's options to the commands in the diagnostics' fixes."""
     if options == RunOptions():
         return tuple(diagnostics)
     return tuple(
@@ -74,7 +71,7 @@ def _add_limits(reconcile: CommandLine, options: RunOptions, unit: str | None) -
         return reconcile
     if options.has_units:
         return reconcile.with_options(unit=unit)
-    # `approving` sets `digests` on a command that approves a change or allows a teardown. That command keeps --leaving,
+    # A command that approves a change or allows a teardown has `digests`. That command keeps --leaving,
     # so that it deploys nothing else. Any other is meant to create or update a unit, which --leaving would prevent.
     permits_waiting_change = bool(reconcile.digests)
     return reconcile.with_options(
