@@ -64,7 +64,7 @@ def command(
     from nyl.core.streams import print_utf8, write_err
     from nyl.core.system import surroundings
     from nyl.engine.commands.exec import OPERATION, ExecRequest, exec_unit_tool
-    from nyl.engine.run.transaction import StateOperation
+    from nyl.engine.run.state_operations import StateOperation
 
     print_utf8()
     output = ToolOutput()

@@ -44,7 +44,7 @@ def command(
     """
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.hold import hold
-    from nyl.engine.run.transaction import StateOperation
+    from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("hold", environment, author, wait_lease)
     return run_state_operation(operation, lambda workspace: hold(workspace, operation, units, reason), output)
@@ -66,7 +66,7 @@ def resume_command(
     """
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.hold import resume
-    from nyl.engine.run.transaction import StateOperation
+    from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("resume", environment, author, wait_lease)
     return run_state_operation(operation, lambda workspace: resume(workspace, operation, units), output)

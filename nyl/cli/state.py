@@ -137,7 +137,7 @@ def forget_command(
     """Remove retained tombstones and pending teardowns from state, and keep their resources."""
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.state import forget, forget_claims
-    from nyl.engine.run.transaction import StateOperation
+    from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("state-forget", environment, author, wait_lease)
     drop = forget_claims if claims else forget
@@ -183,7 +183,7 @@ def move_command(
     """
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.move_state import move_state, move_units, rename_environment
-    from nyl.engine.run.transaction import StateOperation
+    from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("state-move", environment, author, wait_lease)
     if units and (origin is None or url is not None):
@@ -231,7 +231,7 @@ def delete_command(
     from nyl.engine.commands.state import decommission, delete_state
     from nyl.engine.model.requests import TeardownRequest
     from nyl.engine.model.results import ReportKind
-    from nyl.engine.run.transaction import StateOperation
+    from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("state-delete", environment, author, wait_lease)
     cancellation = CancellationToken()

@@ -83,7 +83,7 @@ def command(
     from nyl.cli.shared.output import Form
     from nyl.engine.model.requests import ApprovalChoice
     from nyl.engine.promotion.attest import AttestRequest, attest
-    from nyl.engine.run.transaction import StateOperation
+    from nyl.engine.run.state_operations import StateOperation
     from nyl.state.model.attestations import AttestationResult
 
     operation = StateOperation("attest", environment, author, wait_lease)

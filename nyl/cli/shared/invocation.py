@@ -49,7 +49,7 @@ from nyl.report.terminal import formatting_for, lines, one_line
 from nyl.report.text import report_chunks, without_streamed_output
 
 if TYPE_CHECKING:
-    from nyl.engine.run.transaction import StateOperation
+    from nyl.engine.run.state_operations import StateOperation
 
 _UNIT_RESULT_KINDS = (ReportKind.RECONCILE, ReportKind.TEARDOWN, ReportKind.VERIFY)
 _Result = TypeVar("_Result")

@@ -43,7 +43,15 @@ from nyl.engine.rules.exec_repairs import (
     with_repair,
     without_repair,
 )
-from nyl.engine.run.transaction import Actor, DraftTransition, StateChange, StateOperation, named_units, operate, take
+from nyl.engine.run.state_operations import (
+    Actor,
+    DraftTransition,
+    StateChange,
+    StateOperation,
+    named_units,
+    operate,
+    take,
+)
 from nyl.state.model.documents import DesiredUnit, Repair
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import ReceiptFacts

@@ -21,7 +21,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.run.transaction import named_units
+from nyl.engine.run.state_operations import named_units
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.lease import assess_lease
 from nyl.state.model.snapshot import StateSnapshot

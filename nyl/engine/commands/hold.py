@@ -25,7 +25,7 @@ from nyl.engine.prepare.environment_lookup import environment_named, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.exec_repairs import repair_approval_warning, repair_of
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, lift_hold
-from nyl.engine.run.transaction import Actor, DraftTransition, StateChange, StateOperation, named_units
+from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, named_units
 from nyl.state.model.documents import Hold, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import LeaseUnavailable

@@ -13,202 +13,24 @@ Start reading at `Scheduler.run`. Its `agenda` says which units are ready and wh
 """
 
 import heapq
-import math
-import queue
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
-from msgspec import Struct
-
-from nyl.core import faults
 from nyl.core.clock import Clock, Instant
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CancellationToken
-from nyl.engine.execution.agenda import Agenda, AnyOutcome, Ended, RunOutcome, Started
+from nyl.engine.execution.agenda import Agenda, Ended, RunOutcome, Started
+from nyl.engine.execution.dispatcher import Dispatcher, Evaluated, ResultBatching
 from nyl.engine.execution.records import RunFacts, approvals_of
-from nyl.engine.model.events import Listener, UnitEnded, UnitStarted, WaveStarted
+from nyl.engine.model.events import Listener, WaveStarted
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.permissions import LimitExceeded
 from nyl.state.leasing.session import Session
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit, ObservedUnit
 from nyl.state.model.snapshot import Batch
-from nyl.units.outcomes import AwaitingApproval, Failed, Succeeded, Uncertain, Unknown, Waiting
-
-if TYPE_CHECKING:
-    from concurrent.futures import Future
-
-_CANCEL_POLL_SECONDS = 0.2
-# The wait for more results is this share of the last push's duration, up to this many seconds.
-_LINGER_SHARE = 0.5
-_MAX_LINGER = 0.1
-
-
-class Evaluated(Struct, frozen=True):
-    """The end of a deferred evaluation."""
-
-    unit: str
-    error: Exception | None = None
-
-
-class ResultBatching:
-    """Decides how long to wait for more results, so that units that finish together share a push."""
-
-    def __init__(self) -> None:
-        self.linger = 0.0
-        """Seconds to wait for more results after the first."""
-
-    def pushed(self, seconds: float) -> None:
-        """Batch the results that arrive within a fraction of the last push's duration."""
-        self.linger = min(seconds * _LINGER_SHARE, _MAX_LINGER)
-
-
-class Dispatcher:
-    """Runs units on one thread per slot. Call its methods only from the run's thread.
-
-    The scheduler submits a unit only if a slot is free, so it is *queued* here only until a thread picks it up.
-    """
-
-    def __init__(self, slots: int, clock: Clock, listener: Listener) -> None:
-        self._clock = clock
-        self._listener = listener
-        from concurrent.futures import ThreadPoolExecutor
-
-        self._pool = ThreadPoolExecutor(slots, thread_name_prefix="nyl-slot")
-        self._futures: dict[str, Future[None]] = {}
-        self._results: queue.SimpleQueue[Ended | Evaluated] = queue.SimpleQueue()
-        self._slots = slots
-        self._timeouts: dict[str, timedelta] = {}
-        self._began: dict[str, Instant] = {}
-        self.unsuccessful: list[str] = []
-        """The units that failed, are uncertain or await approval, including those that `ended` has not returned yet."""
-        self.succeeded: dict[str, Ended] = {}
-        """The successful executions that `ended` has not returned yet."""
-
-    def __enter__(self) -> "Dispatcher":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._pool.shutdown()
-
-    @property
-    def pending(self) -> int:
-        """The number of queued or running units, and of results that `ended` has not returned yet."""
-        return len(self._futures)
-
-    def start(self, started: Started) -> None:
-        """Queue a unit for the next free slot."""
-        self._timeouts[started.unit.name] = started.unit.rendered.timeout
-        self._futures[started.unit.name] = self._pool.submit(self._run_unit, started)
-
-    def evaluate(self, name: str, evaluation: Callable[[], None], timeout: timedelta) -> None:
-        """Run a deferred evaluation in a free slot. `timeout` is not enforced, but `due` includes it."""
-        self._timeouts[name] = timeout
-        self._futures[name] = self._pool.submit(self._evaluate, name, evaluation)
-
-    def due(self, starting: Collection[timedelta]) -> Instant | None:
-        """Return the time by which all work will have finished or timed out, or None if there is no work.
-
-        `starting` has the timeouts of the units that are about to be submitted.
-        """
-        # Slot threads add entries meanwhile, so iterate over a copy.
-        began = dict(self._began)
-        ends = [at + self._timeouts[name] for name, at in began.items()]
-        queued_timeouts = list(starting)
-        queued_timeouts += [self._timeouts[name] for name in self._futures if name not in began]
-        if queued_timeouts:
-            # At worst, each queued unit waits for all running ones and then takes the longest timeout.
-            now = self._clock.now()
-            has_free_slots = len(began) + len(queued_timeouts) <= self._slots
-            free_at = now if has_free_slots else max([now, *ends])
-            turns = math.ceil(len(queued_timeouts) / self._slots)
-            ends.append(free_at + max(queued_timeouts) * turns)
-        return max(ends, default=None)
-
-    def withdraw(self, names: Collection[str] | None = None) -> frozenset[str]:
-        """Cancel and return the units that no thread has picked up yet. `names` limits this to some units."""
-        wanted = self._futures if names is None else self._futures.keys() & names
-        withdrawn = frozenset(name for name in wanted if self._futures[name].cancel())
-        for name in withdrawn:
-            del self._futures[name]
-        return withdrawn
-
-    def ended(
-        self, cancellation: CancellationToken, *, wait: bool, linger: float, patience: float = math.inf
-    ) -> list[Ended | Evaluated]:
-        """Return the units and evaluations that have finished.
-
-        With `wait`, block up to `patience` seconds for the first result, unless no unit is running or the run is
-        cancelled. Then wait up to `linger` seconds for more results, so that they share a push.
-        """
-        results: list[Ended | Evaluated] = []
-        if wait:
-            self._wait_for_first(results, cancellation, patience)
-        self._wait_for_more(results, linger)
-        while not self._results.empty():
-            self._collect(results, 0)
-        return results
-
-    def _wait_for_first(
-        self, results: list[Ended | Evaluated], cancellation: CancellationToken, seconds: float
-    ) -> None:
-        was_cancelled = cancellation.cancelled
-        while self._futures and not results:
-            # Only a new cancellation ends the wait. After that, the run must still wait for its running units.
-            if seconds <= 0 or cancellation.cancelled != was_cancelled:
-                return
-            self._collect(results, _CANCEL_POLL_SECONDS)
-            seconds -= _CANCEL_POLL_SECONDS
-
-    def _wait_for_more(self, results: list[Ended | Evaluated], seconds: float) -> None:
-        until = self._clock.monotonic() + seconds
-        while results and self._futures:
-            left = until - self._clock.monotonic()
-            if left <= 0:
-                return
-            self._collect(results, left)
-
-    def _collect(self, results: list[Ended | Evaluated], seconds: float) -> None:
-        with suppress(queue.Empty):
-            result = self._results.get(timeout=seconds)
-            del self._futures[result.unit]
-            del self._began[result.unit]
-            self.succeeded.pop(result.unit, None)
-            results.append(result)
-
-    def _evaluate(self, name: str, evaluation: Callable[[], None]) -> None:
-        self._began[name] = self._clock.now()
-        try:
-            evaluation()
-        except Exception as error:
-            self._results.put(Evaluated(name, error))
-        else:
-            self._results.put(Evaluated(name))
-
-    def _run_unit(self, started: Started) -> None:
-        self._listener(UnitStarted(started.environment, started.unit.name, started.decision.reason, started.changed))
-        began_at = self._clock.now()
-        tick = self._clock.monotonic()
-        self._began[started.unit.name] = began_at
-        outcome: AnyOutcome
-        faults.point(f"before work on {started.unit.name}")
-        try:
-            outcome = started.run()
-        except Exception as error:  # a unit that may have started must never be treated as not started
-            outcome = Uncertain(f"nyl failed while the unit ran: {error}")
-        if isinstance(outcome, Failed | Uncertain | Unknown | AwaitingApproval):
-            self.unsuccessful.append(started.unit.name)
-        faults.point(f"after work on {started.unit.name}")
-        ended_at = self._clock.now()
-        seconds = self._clock.monotonic() - tick
-        ended = Ended(started, outcome, began_at, ended_at, seconds)
-        self._listener(UnitEnded(started.environment, ended.unit, ended.result, ended.seconds, ended.error))
-        if isinstance(outcome, Succeeded):
-            self.succeeded[ended.unit] = ended
-        self._results.put(ended)
+from nyl.units.outcomes import AwaitingApproval, Waiting
 
 
 @dataclass

@@ -21,7 +21,8 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.environment_lookup import preview_environment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.units import CheckedUnit, completions
-from nyl.engine.resolution.producers import ForeignProducers, ProducerReceipt
+from nyl.engine.resolution.foreign_producers import ForeignProducers
+from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.ledger import Ledger
 from nyl.project.units import PUBLICATION_KIND, SCRIPT_KIND, UnitAddress

@@ -7,15 +7,8 @@ from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Result
 from nyl.engine.prepare.state_owner import WorkspaceOwner
-from nyl.engine.run.transaction import (
-    Actor,
-    DraftTransition,
-    StateChange,
-    StateOperation,
-    Transaction,
-    decide_and_write,
-    transition_of,
-)
+from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, transition_of
+from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import PreviewRecord
 from nyl.state.model.snapshot import StateSnapshot, Transition

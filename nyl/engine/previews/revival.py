@@ -18,7 +18,7 @@ from nyl.core.structs import replace
 from nyl.engine.rules.attempts import for_teardown, start_record
 from nyl.engine.rules.claims import named_claims, script_claims, shared_resource
 from nyl.engine.rules.lifecycle import is_in_progress, is_permitted, mark_active, without_teardown
-from nyl.engine.run.transaction import DraftTransition
+from nyl.engine.run.state_operations import DraftTransition
 from nyl.project.units import SCRIPT_KIND, RenderedUnit
 from nyl.state.model.documents import (
     Deletion,

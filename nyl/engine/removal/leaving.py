@@ -19,17 +19,13 @@ knows each recorded unit's driver and newest deletion policy.
 
 from collections.abc import Callable, Mapping, Set
 
-from msgspec import Struct, field
+from msgspec import Struct
 
-from nyl.core.clock import Instant
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.manual import IF_REWRITTEN
+from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import counted
-from nyl.engine.execution.agenda import Ended
-from nyl.engine.execution.records import RunFacts, condition_checkpoint
 from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
 from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.declarations import RecordedKinds, policy_of
@@ -40,27 +36,12 @@ from nyl.engine.rules.lifecycle import (
     LifecycleChange,
     LifecycleTransition,
     decide_lifecycle,
-    is_partly_removed,
     is_tombstone,
     with_successor,
-    without_teardown_condition,
 )
 from nyl.engine.rules.requested_teardowns import TeardownIntent, with_teardown_request
-from nyl.engine.rules.teardown import TeardownDecision
 from nyl.project.units import DeletionPolicy
-from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import (
-    Data,
-    DeletionReason,
-    DesiredUnit,
-    LifecycleState,
-    ObservedUnit,
-    TeardownWait,
-    UnitIdentity,
-    Work,
-)
-from nyl.units.driver import TeardownOrder
-from nyl.units.outcomes import Failed, FailureCategory, Removed, Uncertain, Waiting
+from nyl.state.model.documents import DeletionReason, DesiredUnit, LifecycleState
 
 
 class Settlement(Struct, frozen=True):
@@ -78,54 +59,6 @@ class Settlement(Struct, frozen=True):
     def having(self, change: LifecycleChange) -> tuple[str, ...]:
         """Return the sorted names of the units with this change."""
         return tuple(sorted(name for name, transition in self.moves.items() if transition.change is change))
-
-
-class TeardownRecord(Struct):
-    """A run's decisions and results for each leaving unit, for its report and its transition commit."""
-
-    decisions: dict[str, TeardownDecision] = {}
-    effects: dict[str, LeavingEffect] = {}
-    documents: dict[str, DesiredUnit] = {}
-    """Each decided unit's last document, kept after its removal."""
-    retained: dict[str, object] = {}
-    """Unit that became a tombstone -> its `remaining_resources`."""
-    released: dict[str, object] = {}
-    """Released unit -> its `remaining_resources`."""
-    allowed: dict[str, tuple[str, ...]] = {}
-    """Unit -> the dependents that --allow-dependents overrode."""
-    incomplete: dict[str, str] = {}
-    """Unit -> the resources that its teardown may have left behind."""
-    confirmed: dict[str, str] = {}
-    """Unit -> how the wait for its resources to disappear ended, such as by an operator's confirmation."""
-    errors: dict[str, NylError] = {}
-    overridable: set[str] = field(default_factory=set)
-    """Units with a consumer that stays in another environment. Their warning suggests --allow-dependents.
-
-    A consumer that is leaving its environment should be torn down first instead.
-    """
-    unused: set[str] = field(default_factory=set)
-    """Units that were dropped without a teardown because they never ran."""
-    observed: dict[str, ObservedUnit | None] = {}
-    """Each decided unit's last observed document, which may have been imported from a dead run."""
-    previews: dict[str, tuple[str, ...]] = {}
-    """Unit whose teardown may start -> the previews that use it."""
-    heirs: set[str] = field(default_factory=set)
-    """Units with Retain, or tombstones, whose only change is that they inherited a released unit's producers.
-
-    Suppose that `data` has Retain and uses `ready`, which uses `server`. Releasing `ready` makes `data` an heir: it
-    records `server` as a producer, and therefore still protects `server` from a teardown.
-    """
-
-    def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
-        """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""
-        return self.effects.get(document.unit.name) or kinds.leaving_effect(document)
-
-    def note_end(self, name: str, ended: Checkpoint) -> None:
-        """Record the details of a completed teardown."""
-        if ended.confirmed:
-            self.confirmed[name] = ended.confirmed
-        if ended.incomplete:
-            self.incomplete[name] = ended.incomplete
 
 
 # Mark the leaving units
@@ -377,114 +310,3 @@ def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mappi
     if len(requested) == len(leaving):
         return finish
     return Clauses(finish, restore)
-
-
-# Start a teardown and record its outcome
-
-
-def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | None) -> Checkpoint:
-    """Build a teardown's checkpoint. An unfinished teardown keeps its receipt and progress."""
-    document = ended.started.document
-    outcome = ended.outcome
-    receipt = recorded.receipt if recorded else None
-    match outcome:
-        case Removed():
-            observed = ObservedUnit(document.unit, receipt)
-            # `readiness` lists the obstacles to a complete teardown that the driver reported in advance.
-            reasons = (*document.readiness, outcome.incomplete)
-            incomplete = "; ".join(reason for reason in reasons if reason)
-            confirmed = outcome.confirmed or _confirmed_by(document)
-            return Checkpoint(observed, work=Work.TEARDOWN, removed=True, incomplete=incomplete, confirmed=confirmed)
-        case Waiting():
-            earlier_wait = recorded.teardown if recorded else None
-            wait = _wait_record(facts, outcome, earlier_wait, ended.ended_at)
-            return Checkpoint(ObservedUnit(document.unit, receipt, teardown=wait), work=Work.TEARDOWN)
-        case Failed() | Uncertain():
-            return condition_checkpoint(facts, document, outcome, recorded, ended.ended_at, Work.TEARDOWN)
-        case _:
-            raise AssertionError(f"unexpected teardown outcome: {outcome!r}")
-
-
-def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
-    """Return the result to record for a teardown, in which a failed plan has the category START, not EXECUTION.
-
-    For example, a teardown fails while it plans, and so destroys nothing. Recorded as EXECUTION, it would count as
-    partly done, and the next attempt would skip the policies that check its plan. The category also changes in a
-    project without policies, because a policy may be added before that attempt.
-    """
-    outcome = ended.outcome
-    if not isinstance(outcome, Failed):
-        return ended
-    is_failed_plan = outcome.category is FailureCategory.EXECUTION and not outcome.started
-    if not is_failed_plan:
-        return ended
-    if not ended.started.unit.supports_policies:
-        return ended
-    # An earlier attempt has destroyed some resources, and the record must keep saying so.
-    if is_partly_removed(document, observed):
-        return ended
-    return replace(ended, outcome=replace(outcome, category=FailureCategory.START))
-
-
-def driver_options(document: DesiredUnit, observed: ObservedUnit | None, *, allow_incomplete: bool) -> TeardownOrder:
-    """Return the options and the recorded progress that a driver's teardown receives."""
-    wait = observed.teardown if observed else None
-    progress = wait.progress if wait else None
-    return TeardownOrder(progress, confirm_removed=bool(_confirmed_by(document)), allow_incomplete=allow_incomplete)
-
-
-def with_source_fix(unit: UnitIdentity, error: NylError) -> NylError:
-    """Return `error`, with the advice to pass --source if the commit that a teardown needs is missing."""
-    diagnostic = error.diagnostic
-    if diagnostic.code is not Code.SOURCE_MISSING:
-        return error
-    fix = Sentence(
-        "run ",
-        command("teardown", unit.environment, unit=unit.name, source="<revision>"),
-        " to tear the unit down with another revision's files, or make the commit available again",
-        IF_REWRITTEN,
-    )
-    return NylError(diagnostic.code, diagnostic.message, fix, environment=unit.environment, unit=unit.name)
-
-
-def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -> Checkpoint:
-    """Build the checkpoint of a teardown that failed before its destructive step.
-
-    The failure is not recorded as a condition, which would make the unit run again if it is restored. It would also
-    replace the condition of the unit's last execution.
-    """
-    observed = without_teardown_condition(recorded or ObservedUnit(document.unit))
-    return Checkpoint(observed, effects=False, work=Work.TEARDOWN)
-
-
-def remaining_resources(document: DesiredUnit, observed: ObservedUnit | None) -> dict[str, Data | str | list[str]]:
-    """Describe retained or released resources for the summary in the transition commit."""
-    unit = document.unit
-    receipt = observed.receipt if observed else None
-    details: dict[str, Data | str | list[str]] = {"kind": unit.kind, "uid": unit.uid or ""}
-    if receipt is None:
-        return details
-    details["run"] = receipt.run
-    if receipt.outputs:
-        details["outputs"] = receipt.outputs
-    if receipt.artifacts:
-        details["artifacts"] = sorted(receipt.artifacts)
-    return details
-
-
-def _confirmed_by(document: DesiredUnit) -> str:
-    """Name the operator who confirmed that the resources are gone. The text is empty without a confirmation."""
-    request = document.deletion.requested if document.deletion else None
-    if request is None or not request.confirm_removed:
-        return ""
-    return f"confirmed by {request.by}"
-
-
-def _wait_record(facts: RunFacts, outcome: Waiting, previous: TeardownWait | None, now: Instant) -> TeardownWait:
-    """Return the record of a teardown that continues in a later run. `previous` is from an earlier run."""
-    if previous is None:
-        return TeardownWait(facts.run, now, outcome.reason, outcome.progress)
-    # A new record would name this run, and so cause a state commit although nothing has changed.
-    if (previous.reason, previous.progress) == (outcome.reason, outcome.progress):
-        return previous
-    return TeardownWait(facts.run, previous.since, outcome.reason, outcome.progress)

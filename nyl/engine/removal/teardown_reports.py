@@ -36,7 +36,8 @@ from nyl.engine.execution.unit_reports import condition_stop, finished_report, i
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.model.unit_graph import are_local
-from nyl.engine.removal.leaving import Settlement, TeardownRecord, remaining_resources
+from nyl.engine.removal.leaving import Settlement
+from nyl.engine.removal.teardown_results import TeardownRecord, remaining_resources
 from nyl.engine.rules.approvals import approve_option
 from nyl.engine.rules.conditions import hold_stop
 from nyl.engine.rules.decision import is_uncertain

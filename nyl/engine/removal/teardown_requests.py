@@ -9,14 +9,12 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.text import with_article
 from nyl.engine.model.selectors import no_such_unit
 from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.removal.removal_checks import check_decommission, current_commits
+from nyl.engine.removal.requested_checks import check_decommission, current_commits
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.requested_teardowns import TeardownIntent, unknown_units
 from nyl.project.resources import Environment
-from nyl.state.model.documents import (
-    DeletionIntent,
-)
+from nyl.state.model.documents import DeletionIntent
 
 
 def requested_units(ledger: Ledger, named: frozenset[str] | None) -> frozenset[str]:

@@ -16,15 +16,12 @@ The rest of the module builds one warning. Suppose that a hotfix was deployed wi
 `main` replaces it without having merged it. `override_loss_warnings` lists the units that lose the hotfix.
 """
 
-from collections.abc import Collection
 from contextlib import suppress
 from functools import cache, partial
 
 from msgspec import Struct
 
-from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import Sentence, command
+from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.recorded_names import name_among
@@ -42,10 +39,8 @@ from nyl.engine.rules.ancestry import (
 from nyl.engine.rules.ledger import Ledger
 from nyl.git.history import is_known_ancestor, precedes, search_history
 from nyl.git.merges import combined_merge_bases
-from nyl.state.model.commit_message import has_source_override
 from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity
 from nyl.state.model.renaming import environment_names, former_names
-from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
 
 
@@ -217,124 +212,3 @@ class Forks:
         history = DeclarationHistory(self._workspace, self._environment)
         tip = self._tip_for_history or self._source_commit
         return history.changes_ownership(unit, frozenset(names), self._source_commit, tip, bases)
-
-
-def hotfix_loss_warnings(
-    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
-) -> tuple[Diagnostic, ...]:
-    """Return the warning of `override_loss_warnings`, unless the deployed override is a rollback rather than a hotfix.
-
-    Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
-    """
-    # A rollback to commit A records a pause whose `restored_commit` and `current_commit` are both A. A later hotfix
-    # becomes the `current_commit`. After a deployment of only some units, that field is None.
-    pause = snapshot.pause
-    is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
-    if is_at_rollback:
-        return ()
-    return override_loss_warnings(workspace, prepared, store, snapshot)
-
-
-def override_loss_warnings(
-    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
-) -> tuple[Diagnostic, ...]:
-    """Return a warning if units lose changes that were deployed with --source, such as a hotfix."""
-    record = snapshot.environment_record
-    commit = prepared.source.commit
-    if record is None or record.source_commit == commit:
-        return ()
-    if not _was_deployed_with_source_option(prepared, store, snapshot):
-        return ()
-    remote = SourceRemote(workspace)
-
-    @cache
-    def is_merged(deployed: str) -> bool | None:
-        return precedes(workspace.repository, remote.refs, deployed, commit, refs=())
-
-    if is_merged(record.source_commit):
-        return ()
-    affected_units = []
-    for unit in record.ownership:
-        desired = snapshot.desired.get(unit)
-        if desired is None:
-            continue
-        description = _going_back(prepared, desired, record.ownership)
-        # If the source contains the commit that last deployed this unit, the unit has no hotfix to lose.
-        if description and not is_merged(desired.source_commit):
-            affected_units.append(description)
-    if not affected_units:
-        return ()
-    return (_override_warning(prepared, record.source_commit, affected_units),)
-
-
-def _override_warning(prepared: PreparedEnvironment, override: str, units: list[str]) -> Diagnostic:
-    name = prepared.name
-    hotfix = override[:12]
-    promotion_path = prepared.environment.source.promotion_path
-    how_to_merge = "merge it"
-    if promotion_path:
-        how_to_merge = Sentence("merge it and run ", command("promote", path=promotion_path))
-    fix: str = Sentence("to keep that commit, ", how_to_merge, ", or run ", command("reconcile", name, source=hotfix))
-    if prepared.source.override is not None:
-        fix = "to keep its changes, choose a commit that contains them"
-    return Diagnostic(
-        Code.SOURCE_OVERRIDE_ENDED,
-        f"{name} returns from commit {hotfix}, which was deployed with --source, to {prepared.source.commit[:12]}. "
-        f"These units go back: {', '.join(units)}.",
-        Sentence(fix, "; ignore this if you have squashed or cherry-picked it, which nyl cannot detect"),
-        Severity.WARNING,
-        name,
-    )
-
-
-def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_units: Collection[str]) -> str | None:
-    """Return a unit's entry in the warning, such as "db (leaves)", or None if the source at most renames it."""
-    name = desired.unit.name
-    if name in prepared.units:
-        return None if declares_as_recorded(prepared, desired) else name
-    new_name = _renamed_to(prepared, desired, recorded_units)
-    if new_name is None:
-        return f"{name} (leaves)"
-    new_spec = prepared.units[new_name].rendered.spec
-    has_same_spec = {**desired.spec, "movedFrom": None} == {**new_spec, "movedFrom": None}
-    has_same_files = desired.inputs.files == prepared.inputs[new_name].record.files
-    if has_same_spec and has_same_files:
-        return None
-    return f"{name} (renamed to {new_name})"
-
-
-def _renamed_to(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_units: Collection[str]) -> str | None:
-    """Return the new unit in the source that shares a current or former name with a recorded unit, if any."""
-    known_names = {desired.unit.name, *former_names(desired)}
-    for name, unit in prepared.units.items():
-        is_new = name not in recorded_units
-        if is_new and known_names.intersection((name, *unit.rendered.former_names)):
-            return name
-    return None
-
-
-def _was_deployed_with_source_option(prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot) -> bool:
-    """Return whether --source selected the deployed commit, as far as that is known without a fetch."""
-    promotion = prepared.source.promotion
-    record = snapshot.environment_record
-    access = store.access
-    if snapshot.override is not None:
-        return True
-    if promotion is not None and record is not None:
-        # The promoted commit was already deployed, but the state records another commit. Only --source can cause that.
-        last_applied_promotion = record.applied_promotion_sequence or 0
-        if promotion.sequence <= last_applied_promotion:
-            return True
-    # The message of the deployment's transition commit records --source. It is read last, because a shallow clone may
-    # lack that commit.
-    record_path = f":(top,literal){access.paths.environment}"
-    message = access.repository.git("log", "-1", "--format=%B", snapshot.desired_commit, "--", record_path).stdout
-    return has_source_override(message.decode(errors="replace"))
-
-
-def declares_as_recorded(prepared: PreparedEnvironment, desired: DesiredUnit) -> bool:
-    """Return whether the source commit declares a unit with its recorded spec and files."""
-    unit = prepared.units.get(desired.unit.name)
-    if unit is None or desired.spec != unit.rendered.spec:
-        return False
-    return desired.inputs.files == prepared.inputs[unit.name].record.files

@@ -20,8 +20,9 @@ from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.forks import Forks
-from nyl.engine.resolution.producers import ForeignProducers, Unavailable
+from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.decision import Decision, DecisionStatus, blocked

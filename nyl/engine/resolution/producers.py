@@ -17,9 +17,7 @@ An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when 
 withholds a receipt until the tests that the consumer requires have passed.
 """
 
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
-from functools import cached_property
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from msgspec import Struct
@@ -30,39 +28,22 @@ from nyl.core.pointers import get
 from nyl.core.sentences import Clauses, Sentence, command, phrased
 from nyl.core.structs import replace
 from nyl.engine.model.references import Reference
-from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.model.results import AttestationReport, AttestationStatus
 from nyl.engine.model.stops import Awaited
-from nyl.engine.prepare.environment import RenderedEnvironment
-from nyl.engine.prepare.invocation import open_invocation
-from nyl.engine.prepare.recorded_names import RecordedNames
-from nyl.engine.prepare.recorded_units import as_checked
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.states import States, stored_artifact
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestation_advice import describe_unmet, preview_retest, unmet_remedy
 from nyl.engine.rules.attestation_status import document_reports, may_verify
-from nyl.engine.rules.attestations import Dependencies, upstream_runs
+from nyl.engine.rules.attestations import Dependencies
 from nyl.engine.rules.decision import Decision, DecisionStatus
-from nyl.engine.rules.former_units import former_units
-from nyl.engine.rules.lifecycle import abandon_command, is_in_progress, is_permitted, without_teardown_condition
-from nyl.git.history import search_history
-from nyl.git.merges import fetch_merge_base
-from nyl.project.resources import Environment
-from nyl.project.units import RenderedUnit, UnitAddress
+from nyl.engine.rules.lifecycle import is_permitted, without_teardown_condition
+from nyl.project.units import UnitAddress
 from nyl.state.model.attestations import Attestations, declared_names, document_for, receipt_subject
-from nyl.state.model.documents import DesiredUnit, FormerUnit, LifecycleState, ObservedUnit, Provenance, Receipt
-from nyl.state.model.renaming import former_names
+from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Provenance, Receipt
 from nyl.units.images.artifacts import without_earlier_tags
 
 ArtifactReader = Callable[[str, str], Any]
 """Reads an artifact by unit and artifact name."""
-
-
-_ERRORS_BEFORE_STATE_MOVE = (Code.STATE_MISSING, Code.STATE_FOREIGN)
-"""The errors from reading a renamed environment's state before `nyl state move` has moved it."""
 
 _Obstacles = Mapping[str, str]
 """Unit -> why it is unavailable. Unlisted units are available."""
@@ -308,333 +289,8 @@ def dependencies_of(unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerR
     return Dependencies(needs, runs, attests=bool(declared_names(unit.rendered.spec)))
 
 
-class ForeignProducers(Struct, dict=True):
-    """Looks up producers in other environments. It reads each environment's state once, without its lease."""
-
-    states: States
-    environments: Mapping[str, Environment]
-    preceding: Mapping[str, UpstreamOutcome]
-    """The outcomes of the environments that come earlier in this invocation."""
-    source: Source | None = None
-    """The commit that the consumer deploys, and from which the producers' addresses come. The default is HEAD."""
-    _recorded_states: dict[str, RecordedNames | NylError] = {}
-    _next_deployments: dict[str, RenderedEnvironment | None] = {}
-
-    def __call__(self, address: UnitAddress) -> ProducerReceipt | Unavailable:
-        """Return the readable receipt of a unit in another environment."""
-        environment = self._present_environment_name(address)
-        outcome = self.preceding.get(environment, UpstreamOutcome())
-        # The state of a failed environment may lack the changes that this invocation should have deployed first.
-        if outcome.failure is not None:
-            return Unavailable(outcome.failure)
-        if environment not in self.environments:
-            return self._unknown_environment(address)
-        recorded = self._recorded_state(environment)
-        if isinstance(recorded, RecordedNames):
-            return self._find_in_state(environment, recorded, address, outcome)
-        obstacle = outcome.obstacle(address.unit)
-        if obstacle:
-            return Unavailable(obstacle, is_selected=True)
-        return _unreadable_state(environment, recorded)
-
-    @cached_property
-    def _source(self) -> Source:
-        """The consumer's source. Use `commit` to read files, and `tip` for history. They differ with --worktree."""
-        return self.source or Source(str(self.states.workspace.head))
-
-    @cached_property
-    def _environments_not_in_source(self) -> list[str]:
-        """The environments that are declared today, but not in the consumer's commit. They may be new or renamed."""
-        known = self.states.workspace.partial_project_at(self._source.commit).declared
-        return sorted(self.environments.keys() - known.keys())
-
-    def _present_environment_name(self, address: UnitAddress) -> str:
-        """Return today's name of a producer's environment, such as `platform` if `shared` was renamed to that.
-
-        If several environments were renamed from `shared`, take the one whose state was initialized first.
-        """
-        name = address.environment or ""
-        renamed_states = []
-        for other in self._environments_not_in_source:
-            if other == name:
-                continue
-            recorded = self._recorded_state(other)
-            if isinstance(recorded, RecordedNames) and name in recorded.environment_names:
-                renamed_states.append(recorded.state)
-        if not renamed_states:
-            return name
-        oldest = min(renamed_states, key=lambda state: state.record.initialized_at)
-        return oldest.environment
-
-    def _unknown_environment(self, address: UnitAddress) -> Unavailable:
-        """Explain that a producer's environment is not declared, and that no readable state was renamed from it."""
-        name = address.environment or ""
-        fix = Clauses(f"deploy a commit that does not use {address}, or declare {name} again")
-        for other in self._environments_not_in_source:
-            error = self._recorded_state(other)
-            if not isinstance(error, NylError):
-                continue
-            # `other` may be the renamed environment, in which case the producer exists but cannot be read now.
-            if error.diagnostic.code not in _ERRORS_BEFORE_STATE_MOVE:
-                return _unreadable_state(other, error)
-            move = command("state move", other, from_environment=name)
-            fix = Clauses(fix, Sentence(f"if {name} was renamed to {other}, run ", move, " instead"))
-        return Unavailable(f"Environment {name} was not found in the working tree", fix=fix, is_lasting=True)
-
-    def _find_in_state(
-        self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
-    ) -> ProducerReceipt | Unavailable:
-        """Find a producer in its environment's state, which may store it under another name than the consumer uses.
-
-        Suppose that `net` was renamed to `lan`, and the consumer still reads `net`. Once the rename is deployed, the
-        record of `lan` lists that former name. If no record matches, the `movedFrom` of the declared units is tried.
-        """
-        name_via_records = recorded.find(address.unit, self._source)
-        stored_name = name_via_records or self._name_via_moved_from(recorded, address.unit)
-        document = recorded.state.desired.get(stored_name)
-        if document is None:
-            moved = self._follow_move(recorded, address.unit)
-            if moved is not None:
-                return moved
-        # If this command has already deployed or planned the producer's environment, its `outcome` can make the
-        # consumer wait. It may list a renamed producer under either name.
-        obstacle = outcome.obstacle(name_via_records or address.unit) or outcome.obstacle(stored_name)
-        if obstacle is not None:
-            # Ignore the obstacle of a removed unit, which is its pending teardown. Its receipt may still be readable.
-            is_removed = document is not None and self._has_left(document)
-            if not is_removed:
-                return Unavailable(obstacle, is_selected=True)
-        # The consumer of a removed unit must not be told to wait, because no receipt will come.
-        if document is None and self._was_removed(recorded, address.unit):
-            return _removed(address, environment)
-        return self._read_receipt(recorded, address, stored_name)
-
-    def _name_via_moved_from(self, recorded: RecordedNames, unit: str) -> str:
-        """Find a producer's stored name through the declared units' `movedFrom`. Without a match, return `unit`."""
-        state = recorded.state
-        if not state.desired:
-            return unit
-        declared = self._next_declared_units(state.environment)
-        if unit not in declared:
-            # The consumer may use the old name, as in `net` after a rename to `lan`.
-            for new, declaration in declared.items():
-                if unit in declaration.former_names:
-                    return new
-            return unit
-        # The consumer uses the new name `lan`, but the state has `net` until the rename is deployed.
-        all_names = {unit, *declared[unit].former_names}
-        undeclared_records = {old: document for old, document in state.desired.items() if old not in declared}
-        old_names = all_names & undeclared_records.keys()
-        if old_names:
-            return next(iter(old_names))
-        # If a deployed rename was reverted, the state has `lan`, and no `movedFrom` links `net` to it. The
-        # record of `lan` still lists `net` as a former name.
-        for old, document in undeclared_records.items():
-            if all_names.intersection(former_names(document)):
-                return old
-        return unit
-
-    def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
-        """Return a moved unit's present address and receipt, or None if no environment records the unit.
-
-        The unit may have been renamed or moved again, so every environment is searched for its uid.
-        """
-        destination_first = sorted(self.environments, key=lambda name: name != former.moved_to)
-        for environment in destination_first:
-            recorded = self._recorded_state(environment)
-            if isinstance(recorded, NylError):
-                # An unreadable destination does not show that the unit is gone.
-                if environment == former.moved_to:
-                    return UnitAddress(former.unit.name, environment), _unreadable_state(environment, recorded)
-                continue
-            stored_name = recorded.name_of(former.unit.uid)
-            if stored_name:
-                address = UnitAddress(stored_name, environment)
-                return address, self._read_receipt(recorded, address, stored_name)
-        return None
-
-    def _follow_move(self, recorded: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
-        """Read a producer that was moved to another environment after the consumer's commit, or return None."""
-        refs = SourceRemote(self.states.workspace).refs
-        for former in reversed(former_units(recorded.state)):
-            if former.moved_to is None or unit not in former.names:
-                continue
-            # If the consumer's commit already contains the move, its reference does not mean the moved unit.
-            with suppress(NylError):
-                if search_history(refs, former.removed_at, [self._source.tip]):
-                    return None
-            found = self.moved(former)
-            if found is None:
-                return None
-            _, producer = found
-            return producer
-        return None
-
-    def _was_removed(self, recorded: RecordedNames, unit: str) -> bool:
-        """Return whether a producer has no record because it was removed, rather than because it is not added yet."""
-        if recorded.state.environment_record is None:
-            return False
-        next_deployment = self._next_deployment(recorded.state.environment)
-        if next_deployment is None:
-            return False
-        if any(unit in (each.name, *each.former_names) for each in next_deployment.rendering.units.values()):
-            return False
-        # The commit that the producer's environment deploys next lacks the unit. If its merge base with the
-        # consumer's commit declares the unit, it was removed since.
-        with suppress(NylError):
-            refs = SourceRemote(self.states.workspace).refs
-            base = fetch_merge_base(refs, self._source.tip, next_deployment.source.commit)
-            return base is not None and unit in recorded.declared_at(base)
-        return False
-
-    def _read_receipt(
-        self, recorded: RecordedNames, address: UnitAddress, stored_name: str
-    ) -> ProducerReceipt | Unavailable:
-        """Return the receipt of the unit that the state calls `stored_name`, or why the consumer cannot read it."""
-        state = recorded.state
-        document = state.desired.get(stored_name)
-        if document is not None and document.lifecycle is LifecycleState.DELETING:
-            declared = recorded.declared_at(self._source.commit).get(address.unit)
-            # If the consumer's commit declares another kind under this name, it means the unit that replaces this one.
-            if declared is not None and not _has_kind(declared, document):
-                return Unavailable(f"{address} is being deleted")
-        read_artifact = stored_artifact(self.states.store(self.environments[state.environment]))
-        producer = recorded_producer_receipt(
-            address,
-            document,
-            state.observed.get(stored_name),
-            state.observed_commit,
-            lambda _, artifact: read_artifact(state, stored_name, artifact),
-            state.attestations.get(stored_name),
-        )
-        if isinstance(producer, ProducerReceipt):
-            producer = self._with_retest_facts(producer, document)
-            return replace(producer, upstream_runs=upstream_runs(state, stored_name))
-        if document is None:
-            return producer
-        return self._with_fix_if_leaving(producer, address, document)
-
-    def _with_fix_if_leaving(self, producer: Unavailable, address: UnitAddress, document: DesiredUnit) -> Unavailable:
-        """Add a fix if the producer was removed or is to be torn down, because waiting for it does not help then."""
-        has_left = self._has_left(document)
-        if has_left or is_permitted(document):
-            fix = _fix_for_leaving_producer(address, document, has_left=has_left)
-            return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
-        return producer
-
-    def _with_retest_facts(self, producer: ProducerReceipt, document: DesiredUnit | None) -> ProducerReceipt:
-        if document is None or not producer.declared:
-            return producer
-        workspace = self.states.workspace
-        with suppress(NylError):  # Reading a receipt must not depend on the producer's driver.
-            if driver := workspace.recorded_driver(document.unit):
-                return producer.with_retest_facts(as_checked(document, driver, workspace))
-        return producer
-
-    def _has_left(self, document: DesiredUnit) -> bool:
-        """Return whether a unit is being deleted or is retained, and the next deployment does not declare it again."""
-        if document.lifecycle not in (LifecycleState.DELETING, LifecycleState.RETAINED):
-            return False
-        next_deployment = self._next_deployment(document.unit.environment)
-        if next_deployment is None:
-            return False
-        all_names = {document.unit.name, *former_names(document)}
-        for unit in next_deployment.rendering.units.values():
-            if _has_kind(unit, document) and all_names.intersection((unit.name, *unit.former_names)):
-                return False
-        return True
-
-    def lasting_obstacle(self, address: UnitAddress, references: Iterable[Reference]) -> Unavailable | None:
-        """Return why a producer, or a value that `references` read, will not become available without a change."""
-        producer = self(address)
-        if isinstance(producer, Unavailable):
-            return producer if producer.is_lasting else None
-        for reference in references:
-            try:
-                producer.value(reference)
-            except NylError:
-                return self._missing_value(reference, producer)
-        return None
-
-    def _missing_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
-        """Explain a value that a receipt lacks. Return None if the producer's next deployment may provide it."""
-        address = UnitAddress(producer.provenance.unit, producer.provenance.environment)
-        environment = self._present_environment_name(address)
-        recorded = self._recorded_state(environment)
-        next_deployment = self._next_deployment(environment)
-        assert isinstance(recorded, RecordedNames)
-        document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
-        if next_deployment is None:
-            return None
-        next_commit = next_deployment.source.commit
-        # Only a new execution can add the value to the receipt, and a removed or unchanged unit is not due for one.
-        may_run_again = not (self._has_left(document) or recorded.is_unchanged(document, next_commit))
-        if may_run_again:
-            return None
-        provide_again = f"let {environment}/{document.unit.name} provide it again and run "
-        fix = Sentence("deploy a commit that does not read it, or ", provide_again, command("reconcile", environment))
-        return Unavailable(f"{reference} no longer exists", fix=fix, is_lasting=True)
-
-    def _next_declared_units(self, environment: str) -> Mapping[str, RenderedUnit]:
-        next_deployment = self._next_deployment(environment)
-        return next_deployment.rendering.units if next_deployment else {}
-
-    def _next_deployment(self, environment: str) -> RenderedEnvironment | None:
-        """Return an environment as its next reconcile would render it, or None if that fails."""
-        if environment not in self._next_deployments:
-            invocation = open_invocation(self.states.workspace, Selection((environment,)), SourceChoice())
-            self._next_deployments[environment] = invocation.rendered.get(environment)
-        return self._next_deployments[environment]
-
-    def _recorded_state(self, environment: str) -> RecordedNames | NylError:
-        """Return an environment's state with the names of its units, or the error from reading it."""
-        if environment not in self._recorded_states:
-            try:
-                _, state = self.states.read(self.environments[environment])
-                self._recorded_states[environment] = RecordedNames(state, self.states.workspace)
-            except NylError as error:
-                self._recorded_states[environment] = error
-        return self._recorded_states[environment]
-
-
-def _has_kind(unit: RenderedUnit, document: DesiredUnit) -> bool:
-    return (unit.api_version, unit.kind) == (document.unit.api_version, document.unit.kind)
-
-
 def _without_receipt(address: UnitAddress) -> Unavailable:
     return Unavailable(Clauses(Awaited(str(address), "has no receipt yet")), is_pending=True)
-
-
-def _unreadable_state(environment: str, error: NylError) -> Unavailable:
-    cause = error.diagnostic
-    # A missing state is normal in a new project, and the commands for that environment already print the fix.
-    fix = "" if cause.code is Code.STATE_MISSING else cause.fix
-    return Unavailable(f"the state of {environment} could not be read: {cause.message}", fix=fix)
-
-
-def _removed(address: UnitAddress, environment: str) -> Unavailable:
-    renamed = f"if it was only renamed, add {address.unit} to the unit's `movedFrom` instead"
-    fix = Clauses(_fix_for_removed_producer(address, UnitAddress(address.unit, environment)), renamed)
-    return Unavailable(f"{address} no longer exists", fix=fix, is_lasting=True)
-
-
-def _fix_for_leaving_producer(address: UnitAddress, document: DesiredUnit, *, has_left: bool) -> str:
-    """Return the fix for a producer that is torn down, or that was removed before its last execution succeeded."""
-    unit = document.unit
-    is_teardown_only_requested = is_permitted(document) and not is_in_progress(document)
-    if is_teardown_only_requested:
-        return Sentence("withdraw the request for its teardown with ", abandon_command(unit))
-    if has_left:
-        return _fix_for_removed_producer(address, UnitAddress(unit.name, unit.environment))
-    return Sentence("run ", command("reconcile", unit.environment), f" until it has created {unit.name} again")
-
-
-def _fix_for_removed_producer(address: UnitAddress, producer: UnitAddress) -> str:
-    return Sentence(
-        f"deploy a commit that does not use {address}, or declare {producer.unit} again and run ",
-        command("reconcile", producer.environment or ""),
-        " until it is current",
-    )
 
 
 def _unresolved(reference: Reference, why: str) -> NylError:

@@ -37,7 +37,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.unit_versions import UnitVersions
-from nyl.engine.removal.removal_checks import deletion_policies
+from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.resolution.source_checks import newer_tip

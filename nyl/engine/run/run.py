@@ -5,7 +5,6 @@ early*: its results stay on its run ref for the next run to import, and `EarlyEn
 way, it returns the environment's *section* of the command's report.
 """
 
-import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
@@ -15,9 +14,8 @@ from typing import Protocol
 from msgspec import Struct
 
 from nyl.core.clock import Clock, Instant
-from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import CommandLine, Sentence, command, preview_command
+from nyl.core.sentences import CommandLine, preview_command
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Agenda, RunOutcome
 from nyl.engine.execution.executor import UnitExecutor, open_executor
@@ -33,16 +31,15 @@ from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held
 from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.rules.teardown import TeardownStatus
-from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_write, headline, summary, trailers
+from nyl.engine.run.commit_messages import RunDescription, headline, summary, trailers
+from nyl.engine.run.early_end import end_early
+from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.state.leasing.release import Released
-from nyl.state.leasing.saved_runs import SavedCopy
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import Hold
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
 from nyl.units.streams import UnitLogs
 
-_SELF_EXPLANATORY = frozenset({Code.RUN_CANCELLED, Code.LEASE_LOST})
-"""Errors whose messages already explain what happened to the results."""
 _NO_COMMITS = Landed(desired=None, observed=None)
 
 
@@ -270,115 +267,6 @@ class Run(ABC):
         return _Finished(conclusion, _NO_COMMITS, explanation.diagnostics)
 
 
-class EarlyEnd(Struct, frozen=True):
-    """A run that stopped without a transition commit, and the diagnostics that explain it."""
-
-    environment: str
-    run_ref: str
-    outcome: RunOutcome
-    unrecorded: frozenset[str] = frozenset()
-    """The units whose results could not be pushed."""
-    error: NylError | None = None
-    """The error from releasing the lease, if that failed too. The error that stopped the run is `cause`."""
-    saved: SavedCopy | None = None
-    """The local copy of a run that could not push."""
-    continuation: CommandLine | None = None
-    """The command that imports the results, if it is not `nyl reconcile`."""
-
-    @property
-    def cause(self) -> NylError:
-        """The error that stopped the run."""
-        if self.outcome.interruption is not None:
-            return self.outcome.interruption
-        if not self.outcome.dispatched:
-            return cancelled_before_start_error(self.environment)
-        return _cancelled_error(self.environment, self.continuation or command("reconcile", self.environment))
-
-    @property
-    def diagnostics(self) -> tuple[Diagnostic, ...]:
-        """The cause, the location of the results, and any results that could not be pushed."""
-        causes = self.cause.diagnostics
-        # Results that are not on the run ref get their own error and fix, in place of all the additions below.
-        if self.unrecorded:
-            return (*causes, *self._unrecorded_results_error.diagnostics)
-        unit_results = self.outcome.ended
-        if unit_results:
-            causes = tuple(map(self._with_run_ref, causes))
-        # The run is saved locally if its last push failed, and that push would have released the lease.
-        if self.saved is not None and self.saved.files:
-            fix = Sentence("the lease may still be held; to release it, ", self._recover_advice)
-            causes = tuple(replace(cause, fix=Sentence(cause.fix, "; ", fix)) for cause in causes)
-        return (*causes, *self._release_problems(causes))
-
-    def _release_problems(self, causes: Iterable[Diagnostic]) -> list[Diagnostic]:
-        if self.error is None:
-            return []
-        # An outage that stopped the run also fails the release, and must not be reported twice.
-        reported = {cause.code for cause in causes}
-        return [problem for problem in self.error.diagnostics if problem.code not in reported]
-
-    @property
-    def _unrecorded_results_error(self) -> NylError:
-        ran = ", ".join(f"{name} ({self.outcome.ended[name].result})" for name in sorted(self.unrecorded))
-        message = f"These units of {self.environment} ran, but their results could not be recorded: {ran}."
-        if self.saved is None:
-            fix = Sentence(
-                "save this output, because the next run will mark these units uncertain; use ",
-                command("lease show", self.environment),
-                " to check whether this run's lease must be broken",
-            )
-        elif self.saved.files:
-            message += f" They are saved in {' and '.join(map(str, self.saved.files))}."
-            fix = Sentence("fix the error above, then ", self._recover_advice)
-        else:
-            message += (
-                f" They could not be saved in a file either, so here is its content:\n{self.saved.content.decode()}"
-            )
-            fix = Sentence("copy the JSON line to saved-run.json and fix the error above, then ", self._recover_advice)
-        return NylError(Code.RESULTS_UNRECORDED, message, fix, environment=self.environment)
-
-    @property
-    def _recover_advice(self) -> str:
-        assert self.saved is not None
-        recover = command("recover", self.environment)
-        file = "saved-run.json"
-        if self.saved.files:
-            # In GitHub Actions, the last file is normally the one that the job uploads.
-            file = shlex.quote(str(self.saved.files[-1]))
-        recover_from_file = recover.with_options(from_file=file)
-        if self.saved.in_clone:
-            return Sentence(
-                "run ", recover, " in this clone, or copy the file and run ", recover_from_file, " in any other"
-            )
-        return Sentence("run ", recover_from_file)
-
-    def _with_run_ref(self, diagnostic: Diagnostic) -> Diagnostic:
-        if diagnostic.code in _SELF_EXPLANATORY:
-            return diagnostic
-        kept = f"The units' results are kept on {self.run_ref} for the next run to import."
-        return replace(diagnostic, message=f"{diagnostic.message.rstrip()} {kept}")
-
-
-def end_early(session: Session, environment: str, run_ref: str, outcome: RunOutcome) -> EarlyEnd:
-    """Save the results on the run ref for the next run, and release the lease without a transition."""
-    release_error: NylError | None = None
-    try:
-        session.cancel()
-    except NylError as error:
-        release_error = error
-    return EarlyEnd(environment, run_ref, outcome, session.unrecorded, release_error, session.saved)
-
-
-def cancelled_before_start_error(environment: str) -> NylError:
-    """Return NYL-RUN-CANCELLED for a run that started no unit."""
-    return NylError(
-        Code.RUN_CANCELLED,
-        f"The run of {environment} was cancelled before it started a unit; it changed nothing.",
-        "run the command again",
-        environment=environment,
-    )
-
-
 def stop_at_wait(outcome: RunOutcome, awaiting: Sequence[str], ready: Sequence[str]) -> None:
     """Name the first unit that awaits approval as `outcome.stopped_by`, if --fail-fast left a ready unit unstarted."""
     if outcome.stopped_by is not None:
@@ -436,16 +324,6 @@ def _late_holds_transition(
         summary(units=(), recovered=(), imported=(), details={"held": sorted(changed)}),
         trailers(run),
         desired=changed,
-    )
-
-
-def _cancelled_error(environment: str, continuation: CommandLine) -> NylError:
-    """Return NYL-RUN-CANCELLED for a run that started units."""
-    return NylError(
-        Code.RUN_CANCELLED,
-        f"The run of {environment} was cancelled; the results of finished units are kept on its run ref.",
-        Sentence("run ", continuation, " to import its results"),
-        environment=environment,
     )
 
 

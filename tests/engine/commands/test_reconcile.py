@@ -10,7 +10,8 @@ import pytest
 from nyl.core.ids import new_id
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import commit_identity
-from nyl.engine.resolution.producers import ForeignProducers, ProducerReceipt
+from nyl.engine.resolution.foreign_producers import ForeignProducers
+from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.project.units import UnitAddress
 from nyl.state.leasing.acquire import RunRequest
 from tests.engine.builders import codes

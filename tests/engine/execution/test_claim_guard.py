@@ -8,7 +8,8 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.execution.claims import ClaimGuard, Request, claim_warnings
+from nyl.engine.execution.claim_warnings import claim_warnings
+from nyl.engine.execution.claims import ClaimGuard, Request
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.sources import Source
 from nyl.engine.resolution.resolver import Resolution

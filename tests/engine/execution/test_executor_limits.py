@@ -1,6 +1,6 @@
 """A driver that does not confirm its plan is limited through a separate plan and its digest."""
 
-from nyl.engine.execution.executor import apply_within
+from nyl.engine.execution.plan_checks import apply_within
 from nyl.engine.rules.ceilings import Ceiling
 from nyl.engine.rules.permissions import Permission
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange, Succeeded

@@ -3,7 +3,7 @@
 import json
 
 from nyl.core.diagnostics import Diagnostic
-from nyl.engine.execution.approvals import find_approvers
+from nyl.engine.execution.approvers import find_approvers
 from nyl.engine.model.requests import ApprovalChoice
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.approvers import Approver, ApproverIdentity

@@ -13,7 +13,9 @@ from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironm
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.removal.removal_checks import check_decommission, check_removals, current_commits, deletion_policies
+from nyl.engine.removal.removal_checks import check_removals
+from nyl.engine.removal.removal_evidence import deletion_policies
+from nyl.engine.removal.requested_checks import check_decommission, current_commits
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger

@@ -10,18 +10,15 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.removal.leaving import (
-    as_recorded,
-    driver_options,
     is_outside,
     keeps_only_receipt,
     keeps_resources,
     may_be_recreated,
     recorded_before,
-    remaining_resources,
     settle_units,
-    teardown_checkpoint,
     with_request,
 )
+from nyl.engine.removal.teardown_results import as_recorded, driver_options, remaining_resources, teardown_checkpoint
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.lifecycle import LifecycleChange

@@ -8,7 +8,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import AnyOutcome
-from nyl.engine.removal.teardowns import Permissions
+from nyl.engine.rules.teardown import Permissions
 from nyl.engine.run.conclusion import Conclusion
 from nyl.state.model.snapshot import Landed
 from nyl.units.outcomes import Removed, Waiting

@@ -6,7 +6,8 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironment
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.removal.twins import TwinSearch, is_guess, record_twins, surviving_twins
+from nyl.engine.removal.rename_warnings import is_guess
+from nyl.engine.removal.twins import TwinSearch, record_twins, surviving_twins
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.takeover import Takeover

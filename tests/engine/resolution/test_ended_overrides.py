@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.prepare.sources import Source
-from nyl.engine.resolution.forks import _going_back
+from nyl.engine.resolution.hotfix_warnings import _going_back
 from nyl.state.model.documents import InputFile, InputRecord
 from tests.engine.builders import S, desired, unit
 from tests.engine.promotion.records import promoted

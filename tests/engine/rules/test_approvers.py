@@ -10,7 +10,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CancellationToken
-from nyl.engine.execution.approvals import ProjectLookup, approver_of
+from nyl.engine.execution.approvers import ProjectLookup, approver_of
 from nyl.engine.rules.approvers import Approver, ApproverIdentity, ApproverQuery, ApproverSources
 from nyl.git.config import Identity
 from nyl.units.commands.steps import ProjectPrograms

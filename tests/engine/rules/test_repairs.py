@@ -11,7 +11,7 @@ from nyl.core.structs import replace
 from nyl.engine.commands.recover import accept, retry
 from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts, condition_checkpoint, receipt_checkpoint
-from nyl.engine.removal.leaving import teardown_checkpoint
+from nyl.engine.removal.teardown_results import teardown_checkpoint
 from nyl.engine.rules.approvals import ApprovalSubject, approval_covers
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.exec_repairs import (

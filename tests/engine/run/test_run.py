@@ -10,7 +10,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit, worst
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.model.results import Result
-from nyl.engine.run.run import EarlyEnd
+from nyl.engine.run.early_end import EarlyEnd
 
 RUN_REF = "refs/nyl/dev/runs/1"
 

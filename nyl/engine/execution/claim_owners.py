@@ -1,0 +1,133 @@
+"""Read the owners of resources from nyl's state."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.engine.prepare.declared_claims import has_claims, static_claims
+from nyl.engine.prepare.recorded_units import RecordedUnits, as_checked
+from nyl.engine.prepare.states import ReadState, States
+from nyl.engine.rules import claims as rules
+from nyl.engine.rules.claims import Claimant, ClaimIndex
+from nyl.project.units import SCRIPT_KIND
+from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit
+from nyl.state.model.snapshot import StateSnapshot
+from nyl.units.claims import ClaimSource
+from nyl.units.outcomes import FailureCategory
+
+
+def _document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
+    """Determine claims from a desired document's resolved spec and source commits. Raises NylError."""
+    workspace = units.workspace
+    driver = workspace.recorded_driver(document.unit)
+    if driver is None or not has_claims(driver, document.spec):
+        return {}
+    unit = as_checked(document, driver, workspace)
+    paths = units.source_paths(document, unit)
+    source = ClaimSource(paths, partial(units.project, document), partial(units.project_directory, document))
+    return static_claims(unit.rendered, driver, source)
+
+
+# Reading the owners in an environment's state
+
+
+def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:
+    """Read the owners in every other environment, including undeclared ones whose state is still on default refs."""
+    project = states.workspace.worktree
+    found = dict[str, ReadState | NylError]()
+    declared = project.declared
+    is_preview = own in project.environments and project.environments[own].is_preview
+    if is_preview:
+        from nyl.engine.prepare.previews import states_outside_checkout
+
+        # A pull request can hide an owner by editing or deleting its Environment.
+        found = states_outside_checkout(states, own)
+    found |= states.read_all(declared[name] for name in sorted(declared.keys() - {own}))
+    for name, location in states.undeclared_locations().items():
+        try:
+            store = states.unchecked_at(name, location)
+            found[name] = store, store.read(cached=True)
+        except NylError as error:
+            # Other errors mean that the branch holds no usable state, for example because the state was moved.
+            if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
+                found[name] = error
+    # An uninitialized environment is included, so that `_reread_other_states` notices its first run.
+    names = found.keys() | (declared.keys() - {own})
+    return {name: _index_owners(states, found.get(name)) for name in sorted(names)}
+
+
+def _index_owners(states: States, state: ReadState | NylError | None) -> ClaimIndex | NylError:
+    """Index the recorded and started units of a state. None stands for an uninitialized environment."""
+    if state is None:
+        return ClaimIndex()
+    if isinstance(state, NylError):
+        return state
+    store, snapshot = state
+    units = RecordedUnits(states.workspace, snapshot.environment, store.access.repository)
+    index = ClaimIndex()
+    for name, document in snapshot.desired.items():
+        index.add(_recorded_claimant(units, document, snapshot.observed.get(name)))
+    for unit in _unfinished_claimants(units, snapshot):
+        index.add(unit)
+    return index
+
+
+def _recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None) -> Claimant:
+    """Return a recorded unit with its claims."""
+    unit = document.unit
+    applied = observed is not None and observed.receipt is not None
+    claims = _recorded_claims(units, document, observed, applied=applied)
+    condition = observed.condition if observed else None
+    refused = condition is not None and condition.category == FailureCategory.OWNERSHIP
+    return Claimant(unit.environment, unit.name, unit.kind, claims, unit.uid, applied, refused=refused)
+
+
+def _recorded_claims(
+    units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None, *, applied: bool
+) -> Claims | None:
+    """Return the claims that a unit's driver confirmed, or else those of its start record.
+
+    `applied` is whether the unit has a receipt.
+    """
+    if document.unit.kind == SCRIPT_KIND:
+        return rules.script_claims(document, observed)
+    if observed and observed.claims:
+        return observed.claims
+    if document.claims is not None:
+        return document.claims
+    if document.unit.uid is None:  # It never ran, or was torn down.
+        return None
+    # Earlier versions stored no claims, so they are derived from the unit's source.
+    claims = _derive_claims(units, document)
+    if claims and applied:
+        # The receipt shows that the resources existed, but their instance ids are unknown.
+        return dict.fromkeys(claims)
+    return claims
+
+
+def _derive_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
+    with suppress(NylError):
+        return _document_claims(units, document)
+    # The recorded commit can be gone after a force-push. The recorded spec with today's files is the best evidence.
+    with suppress(NylError):
+        return _document_claims(replace(units, source=units.workspace.head), document)
+    return None
+
+
+def _unfinished_claimants(units: RecordedUnits, snapshot: StateSnapshot) -> Iterator[Claimant]:
+    """Yield the units that a live or killed run has started but not yet recorded on the state refs."""
+    for run in snapshot.runs.values():
+        for name, document in run.desired.items():
+            checkpoint = run.checkpoints.get(name)
+            if checkpoint is None or not checkpoint.removed:
+                yield _recorded_claimant(units, document, checkpoint.observed if checkpoint else None)
+
+
+def _environment_claimants(states: States, name: str) -> ClaimIndex | NylError:
+    """Fetch the current claims of a declared environment, or return the error that prevents it."""
+    states.invalidate()
+    environment = states.workspace.worktree.environments[name]
+    return _index_owners(states, states.read_all([environment]).get(name))

@@ -1,0 +1,68 @@
+"""Warn about changes to the claims of scripts."""
+
+from collections.abc import Set
+from typing import TYPE_CHECKING
+
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.structs import replace
+from nyl.engine.execution.claims import ClaimGuard, _is_teardown_by_command
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.recorded_units import RecordedUnits
+from nyl.engine.prepare.states import States
+from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.rules import claims as rules
+from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.ledger import Ledger
+from nyl.units.driver import Capability
+
+if TYPE_CHECKING:
+    from nyl.engine.resolution.resolver import Resolution, Resolver
+
+
+_PLANNED = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
+
+
+def claim_warnings(
+    states: States, prepared: PreparedEnvironment, resolver: "Resolver", only: Set[str] | None, *, planning: bool
+) -> list[Diagnostic]:
+    """Warn about the scripts that drop a claim, and about the conflicts that no execution or plan step will report."""
+    ledger = resolver.ledger
+    warnings = []
+    repository = states.store(prepared.environment).access.repository
+    # Use a separate guard. The run's own must not read the ledger until the results of dead runs are imported.
+    guard = ClaimGuard(states, RecordedUnits(states.workspace, prepared.name, repository))
+    for name, unit in prepared.units.items():
+        resolution = resolver.resolutions[name]
+        is_selected = only is None or name in only
+        if not is_selected or not _needs_claim_check(unit, resolution, ledger, planning=planning):
+            continue
+        is_checked_later = _is_checked_later(unit, resolution, planning=planning)
+        problem = guard.script_problem(unit.rendered, ledger, prepared.source.commit)
+        if isinstance(problem, Diagnostic):
+            warnings.append(problem)
+        elif problem is not None and not is_checked_later:
+            warnings.append(replace(problem.diagnostic, severity=Severity.WARNING))
+    return warnings
+
+
+def _needs_claim_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledger, *, planning: bool) -> bool:
+    """Return whether a unit is a script whose claims have changed, or that a plan expects to run with claims."""
+    spec = unit.rendered.spec
+    has_named_claims = unit.is_script and "claims" in spec
+    if resolution.is_skipped or not has_named_claims:
+        return False
+    document = ledger.desired_of(unit.name)
+    if document is not None and _is_teardown_by_command(document):
+        # The pending teardown deletes the resources of the recorded claims, so none is left behind.
+        return False
+    recorded = rules.script_claims(document, ledger.observed_of(unit.name)) if document else {}
+    if recorded.keys() != set(spec["claims"]):
+        return True
+    return planning and resolution.status is not DecisionStatus.CURRENT
+
+
+def _is_checked_later(unit: CheckedUnit, resolution: "Resolution", *, planning: bool) -> bool:
+    """Return whether a unit's plan step or execution reports a conflict, which a warning would only repeat."""
+    if planning:
+        return resolution.status in _PLANNED and Capability.PLAN in unit.driver.capabilities(unit.rendered.spec)
+    return resolution.status is not DecisionStatus.CURRENT

@@ -1,0 +1,146 @@
+"""Check a driver's plan before it is applied."""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, TypeVar
+
+from nyl.core.structs import replace
+from nyl.core.text import enumerated
+from nyl.engine.model.stops import Stop
+from nyl.engine.rules.ceilings import differing_attributes
+from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change, with_new_digest
+from nyl.engine.rules.reviewed_plan import AllowedChange, as_permission
+from nyl.engine.rules.volumes import removal_warnings
+from nyl.units.context import UnitContext, reset_checkout
+from nyl.units.driver import ResolvedUnit
+from nyl.units.outcomes import AwaitingApproval, Failed, Planned, PlanOutcome, Removed, Succeeded
+
+if TYPE_CHECKING:
+    from nyl.engine.execution.policies import PolicyCheck
+
+_Outcome = TypeVar("_Outcome")
+
+
+def apply_within(
+    allowed: AllowedChange,
+    context: UnitContext,
+    plan: Callable[[], PlanOutcome],
+    apply: Callable[[], _Outcome],
+    policies: "PolicyCheck | None" = None,
+) -> _Outcome | Failed | AwaitingApproval:
+    """Call `plan`, check the result, and then call `apply`, for a driver that does not submit its own plan.
+
+    The driver finds the checked plan's digest in `context.approved_digest`, and must stop if its change differs. If the
+    only limit is an approved digest, that comparison is enough, so `plan` is skipped.
+    """
+    permission = as_permission(allowed)
+    needs_plan = permission.needs_plan or policies is not None
+    if not needs_plan:
+        context.approved_digest = permission.approved_digest
+        return apply()
+    planned = plan()
+    if isinstance(planned, Failed):
+        return replace(planned, started=False)
+    objection = _objection(permission, planned, context, policies)
+    if isinstance(objection, Failed):
+        return objection
+    if objection is not None:
+        return _stopped_outcome(objection, planned, context)
+    # Files that the plan left behind must not affect the execution.
+    if failed := reset_checkout(context):
+        return replace(failed, started=False)
+    context.approved_digest = planned.digest
+    outcome = apply()
+    if isinstance(outcome, AwaitingApproval):
+        return LimitExceeded(outcome.digest, with_new_digest("its plan changed after it was checked", outcome.digest))
+    return outcome
+
+
+def _apply_confirmed(
+    allowed: AllowedChange,
+    context: UnitContext,
+    unit: ResolvedUnit,
+    apply: Callable[[], _Outcome],
+    policies: "PolicyCheck | None",
+) -> _Outcome | AwaitingApproval:
+    """Call `apply`, and check the plan that the driver submits. `context.confirm` passes it to `check` below."""
+    from nyl.units.execution import checked_plan
+
+    permission = as_permission(allowed)
+    needs_check = permission.needs_plan or permission.approved_digest or policies
+    if not needs_check:
+        return apply()
+    # `check` runs inside the driver, and leaves its plans here for the code after `apply`.
+    stopped_plans: list[LimitExceeded] = []
+    permitted_plans: list[Planned] = []
+
+    def check(submitted: Planned, render_text: Callable[[], str] | None) -> Failed | AwaitingApproval | None:
+        """Return None to let the driver apply the plan, or else the outcome with which it must stop."""
+        planned = checked_plan(unit, context, lambda: submitted)
+        if isinstance(planned, Failed):
+            return replace(planned, started=False)
+        objection = _objection(permission, planned, context, policies)
+        if objection is None:
+            permitted_plans.append(planned)
+            _log_differing_values(planned, permission, context)
+            return None
+        if isinstance(objection, Failed):
+            return objection
+        # The plan's text is rendered only now, for the person who has to approve it.
+        shown = _with_text(unit, context, submitted, render_text) or planned
+        stopped_plans.append(_stopped_outcome(objection, shown, context))
+        return AwaitingApproval(planned.digest)
+
+    context.check_plan = check
+    outcome = apply()
+    if stopped_plans and isinstance(outcome, AwaitingApproval):
+        # The driver passes on only the digest. The report also needs the reason and the plan.
+        return stopped_plans[-1]
+    # With --no-destroy, a publication reports the objects that it removed.
+    if permission.lists_removals and permitted_plans and isinstance(outcome, Succeeded):
+        context.warnings.extend(removal_warnings(unit.environment, unit.name, permitted_plans[-1].resources or ()))
+    # The audit record shows whether the approval covered only the plan's outline.
+    if isinstance(outcome, Succeeded | Removed) and any(map(permission.is_by_outline, permitted_plans)):
+        return replace(outcome, by_outline=True)
+    return outcome
+
+
+def _with_text(
+    unit: ResolvedUnit, context: UnitContext, submitted: Planned, render_text: Callable[[], str] | None
+) -> Planned | None:
+    """Return a submitted plan with its text, validated and masked, or None if the text is unavailable."""
+    from nyl.units.execution import checked_plan
+
+    if not render_text:
+        return None
+    planned = checked_plan(unit, context, lambda: replace(submitted, text=render_text()))
+    return planned if isinstance(planned, Planned) else None
+
+
+def _objection(
+    permission: Permission, planned: Planned, context: UnitContext, policies: "PolicyCheck | None"
+) -> Failed | Stop | None:
+    """Return the failure or the stop that keeps a plan from being applied."""
+    if policies is None:
+        return check_change(planned, permission, ())
+    results = policies.enforce(planned, context, permission)
+    if isinstance(results, Failed):
+        return results
+    return check_change(planned, permission, results)
+
+
+def _log_differing_values(planned: Planned, permission: Permission, context: UnitContext) -> None:
+    """Name the attributes whose values differ from the reviewed plan, which `permission.ceiling` describes."""
+    if attributes := differing_attributes(planned, permission.ceiling):
+        context.sink(context.masker.mask(f"nyl: these values differ from the earlier plan: {enumerated(attributes)}"))
+
+
+def _stopped_outcome(stop: Stop, planned: Planned, context: UnitContext) -> LimitExceeded:
+    return LimitExceeded(
+        digest=planned.digest,
+        reason=stop.text,
+        planned=replace(planned, document=None),
+        cause=stop.cause,
+        plan_may_vary=stop.plan_may_vary,
+        outline_digest=stop.outline_digest,
+        differing_attributes=tuple(map(context.masker.mask, stop.differing_attributes)),  # a map's key can be a secret
+    )

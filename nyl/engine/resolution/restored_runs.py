@@ -1,0 +1,234 @@
+"""Push a saved run to its run ref."""
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from nyl.core.clock import attempts
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.git.config import Identity
+from nyl.git.updates import RefUpdate
+from nyl.state.model.coordination import LeaseState, RunState, is_foreign
+from nyl.state.model.documents import ConditionState, ObservedUnit
+from nyl.state.model.lease import dead_runs, recorded_runs, successor
+from nyl.state.model.renaming import with_stored_names
+from nyl.state.model.snapshot import Batch, RunRef, StateSnapshot
+from nyl.state.storage.coordination import RunLayout
+from nyl.state.storage.push_errors import contended
+from nyl.state.storage.writer import Committer
+from nyl.state.store import StateStore
+
+if TYPE_CHECKING:
+    from nyl.state.leasing.saved_runs import SavedRun, SavedRuns
+
+
+_TRIES = 5
+"""Push attempts while the lease or the run ref keeps moving."""
+
+
+def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identity) -> None:
+    """Push the clone's saved runs and delete them from the clone. Runs that belong to another state are skipped."""
+    for saved in copies.load():
+        snapshot = store.read()
+        if _wrong_state_error(store, saved, snapshot) is not None:
+            continue
+        has_ended = _push_saved_run(store, saved, snapshot, identity)
+        # A run that is still alive may save more results in its copy.
+        if has_ended:
+            copies.discard(saved.run.record.run)
+
+
+def restore_run(store: StateStore, saved: "SavedRun", identity: Identity) -> None:
+    """Push a saved run from a file. Raises NYL-RECOVER-REFUSED if it belongs to another state."""
+    snapshot = store.read()
+    error = _wrong_state_error(store, saved, snapshot)
+    if error is not None:
+        raise error
+    _push_saved_run(store, saved, snapshot, identity)
+
+
+def _wrong_state_error(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:
+    """Return the error for a saved run whose results belong in another state, or None."""
+    record = saved.run.record
+    environment = snapshot.environment
+    if record.environment != environment:
+        problem = f"belongs to environment {record.environment}, not to {environment}"
+        fix = f"run the command with `-e {record.environment}`"
+    elif saved.is_local != store.access.is_local:
+        problem = "used --local" if saved.is_local else "did not use --local"
+        fix = f"run the command {'with' if saved.is_local else 'without'} --local"
+    elif _is_of_other_state(store, saved, snapshot):
+        problem = f"belongs to another state of {environment}, initialised at {saved.state_initialized_at.iso()}"
+        fix = f"run the command in the project that contains source commit {record.source_commit}"
+    else:
+        return None
+    message = f"The saved run {record.run} {problem}. It was not imported."
+    return NylError(Code.RECOVER_REFUSED, message, fix, environment=environment)
+
+
+def _is_of_other_state(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> bool:
+    if saved.state_initialized_at != snapshot.record.initialized_at:
+        return True
+    return is_foreign(saved.run.record, store.refs.location, snapshot.record)
+
+
+def _push_saved_run(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, identity: Identity) -> bool:
+    """Push a saved run, and return whether that run has ended."""
+    store.check_project(snapshot)
+    latest = _push_with_retries(store, saved.run, snapshot, identity)
+    record = saved.run.record
+    live_runs = latest.runs.keys() - dead_runs(latest.lease, latest.runs, store.access.clock.now())
+    return record.state is RunState.FINISHED or record.run not in live_runs
+
+
+def _push_with_retries(
+    store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot, identity: Identity
+) -> StateSnapshot:
+    """Push the saved results that the remote lacks, and return the state as it was last read."""
+    access = store.access
+    run = saved_ref.record.run
+    refusals = 0
+    for _ in attempts(access.clock.sleep, _TRIES):
+        updates = _prepare_push(store, saved_ref, snapshot, Committer(identity, access.clock.now()))
+        if not updates:
+            access.on_wait(f"the saved run {run} has no results that are missing from the state")
+            return snapshot
+        access.on_wait(f"pushing the saved run {run}")
+        result = access.push(updates, "saved run")
+        if result.accepted:
+            return snapshot
+
+        before_push = snapshot
+        snapshot = store.read()
+        remote_ref = snapshot.runs.get(run)
+        # The push may have arrived although it was reported as failed.
+        run_update = updates[0]
+        if remote_ref is not None and remote_ref.commit == run_update.new:
+            return snapshot
+        # If a ref moved, the push only lost a race. Otherwise the remote refused it.
+        has_ref_moved = snapshot.lease_commit != before_push.lease_commit or remote_ref != before_push.runs.get(run)
+        refusals = 0 if has_ref_moved else refusals + 1
+        access.check_refusals(refusals, result)
+    raise contended(access.refs, _TRIES)
+
+
+def _prepare_push(
+    store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot, committer: Committer
+) -> list[RefUpdate]:
+    """Write the commits to push, and return the ref updates. The list is empty if the saved run adds nothing.
+
+    The first update is the run ref's. A second one releases the lease, if the run finished without releasing it.
+    """
+    run = saved_ref.record.run
+    remote_ref = snapshot.runs.get(run)
+    # The run was already imported if its ref is gone, or is marked as recorded and only awaits its deletion.
+    if remote_ref is None or run in recorded_runs(snapshot.lease, {run: remote_ref.commit}):
+        contents = _late_results(store, saved_ref, snapshot)
+    else:
+        contents = _merged_with_remote(saved_ref, remote_ref)
+    if contents is None:
+        return []
+
+    parent = remote_ref.commit if remote_ref else None
+    files = RunLayout().files(Batch(checkpoints=contents.checkpoints, starting=contents.desired))
+    parents = (parent,) if parent else ()
+    # With `from_nothing`, the commit contains only these files, and none of its parent's.
+    run_spec = replace(committer.run(contents.record, files, parents), from_nothing=True)
+    ref_name = store.refs.run(run)
+    lease = snapshot.lease
+    holds_lease = lease is not None and lease.run == run and lease.state is LeaseState.HELD
+    releases_lease = holds_lease and contents.record.state is RunState.FINISHED
+    if not releases_lease:
+        (run_commit,) = store.access.writer.write([run_spec])
+        return [RefUpdate(ref_name, run_commit, parent)]
+
+    assert lease is not None
+    assert snapshot.lease_commit is not None
+    lease_spec = committer.lease(successor(lease, LeaseState.FINISHED), (snapshot.lease_commit,))
+    run_commit, lease_commit = store.access.writer.write([run_spec, lease_spec])
+    return [RefUpdate(ref_name, run_commit, parent), RefUpdate(store.refs.lease, lease_commit, snapshot.lease_commit)]
+
+
+def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot) -> RunRef | None:
+    """For a run that was already imported, return a run ref with the saved results that the state needs, or None.
+
+    Suppose that the run finished `db`, but could not push the checkpoint. The import saw only the start record, and
+    made `db` uncertain, so that result is needed. Other results are dropped, so that an old file cannot bring back a
+    unit that was removed since.
+    """
+    run = saved_ref.record.run
+    read_commit = saved_ref.record.read_observed
+    saved_ref = with_stored_names({run: saved_ref}, snapshot)[run]
+    # Without the commit that the run read, any recorded result may have changed since.
+    changed_units: Collection[str] = snapshot.observed.keys()
+    if read_commit:
+        changed_units = store.changed_since(snapshot, read_commit)
+    checkpoints = {
+        unit: checkpoint
+        for unit, checkpoint in saved_ref.checkpoints.items()
+        if _is_result_needed(unit, saved_ref, snapshot, has_changed=unit in changed_units)
+    }
+    # Importing such a result stores it as "evidence", which `nyl recover` can accept. If all of them are stored
+    # already, there is nothing to push.
+    evidence = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
+    if all(unit in evidence for unit in checkpoints):
+        return None
+    record = replace(saved_ref.record, state=RunState.FINISHED, executing={})
+    start_records = {unit: document for unit, document in saved_ref.desired.items() if unit in checkpoints}
+    return RunRef(commit="", record=record, desired=start_records, checkpoints=checkpoints)  # not committed yet
+
+
+def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
+    """Return whether the state needs a unit's saved result, which the import of its run did not have.
+
+    `has_changed` is whether the unit's observed record differs from the record that the saved run read. A result is
+    needed in two cases:
+
+    * The record is unchanged, as after an operator has allowed a retry of the uncertain unit. The result must be a
+      success with the inputs that are desired now.
+    * The record has changed, and says that this execution, or one with the same inputs, is uncertain.
+    """
+    saved_result = saved_ref.checkpoints[unit].observed
+    start_record = saved_ref.desired.get(unit)
+    desired = snapshot.desired.get(unit)
+    if start_record is None or desired is None:
+        return False
+    # The unit was created again since, so the result describes a former incarnation.
+    if start_record.unit.uid != desired.unit.uid:
+        return False
+    run = saved_ref.record.run
+    observed = snapshot.observed.get(unit)
+    if not has_changed:
+        return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
+    if observed is None or observed.condition is None:
+        return False
+    condition = observed.condition
+    if condition.state is not ConditionState.UNCERTAIN:
+        return False
+    is_already_recorded = condition == saved_result.condition or _has_receipt_of(observed, run)
+    is_same_execution = condition.run == run or condition.execution_key == start_record.execution_key
+    return is_same_execution and not is_already_recorded
+
+
+def _has_receipt_of(observed: ObservedUnit, run: str) -> bool:
+    return observed.receipt is not None and observed.receipt.run == run
+
+
+def _merged_with_remote(saved_ref: RunRef, remote_ref: RunRef) -> RunRef | None:
+    """Combine a saved run with its run ref, which is not imported yet. Return None if the saved run adds nothing."""
+    # A finished run's copy has all results. It only lacks any `nyl lease break` that was noted on the remote ref.
+    if saved_ref.record.state is RunState.FINISHED:
+        return replace(saved_ref, record=replace(saved_ref.record, breaks=remote_ref.record.breaks))
+    # The run may have continued after it saved this copy, so add only the results of units that the remote ref lists as
+    # executing. Skip one that also has a checkpoint there: it has started again, and the copy may have its old result.
+    missing = {
+        unit: checkpoint
+        for unit, checkpoint in saved_ref.checkpoints.items()
+        if unit in remote_ref.record.executing and unit not in remote_ref.checkpoints
+    }
+    if not missing:
+        return None
+    executing = {unit: key for unit, key in remote_ref.record.executing.items() if unit not in missing}
+    record = replace(remote_ref.record, executing=executing)
+    return replace(remote_ref, record=record, checkpoints={**remote_ref.checkpoints, **missing})

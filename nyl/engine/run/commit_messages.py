@@ -1,0 +1,91 @@
+"""Build the message of a run's transition commit."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from msgspec import Struct
+
+import nyl
+from nyl.core.clock import Instant
+from nyl.engine.model.results import AttestationStatus, Result, UnitReport
+from nyl.state.model import commit_message
+
+_RESULTS_WITH_REASON = (
+    Result.FAILED,
+    Result.UNCERTAIN,
+    Result.BLOCKED,
+    Result.HELD,
+    Result.PENDING_TEARDOWN,
+    Result.TEARING_DOWN,
+)
+
+
+class RunDescription(Struct, frozen=True):
+    """The values of the trailers in a run's transition commit."""
+
+    operation: str
+    environment: str
+    run: str
+    source_commit: str
+    runner: str
+    evaluated_at: Instant
+
+
+def headline(operation: str, environment: str, units: Sequence[UnitReport]) -> str:
+    """Format a headline such as `nyl: reconcile dev (1 executed)`. Current units are not counted."""
+    counts = Counter(report.verdict for report in units)
+    totals = [f"{counts[result]} {result}" for result in Result if result is not Result.CURRENT and counts[result]]
+    return _format_headline(operation, environment, ", ".join(totals))
+
+
+def summary(
+    units: Sequence[UnitReport], recovered: Sequence[str], imported: Sequence[str], details: Mapping[str, Any]
+) -> dict[str, object]:
+    """Build the body of a run's commit message. `recovered` and `imported` are unit names."""
+    by_name = sorted(units, key=lambda report: report.unit)
+    return {
+        "units": {report.unit: unit_entry(report) for report in by_name},
+        "recovered": list(recovered),
+        "imported": list(imported),
+        **details,
+    }
+
+
+def unit_entry(unit: UnitReport) -> dict[str, object]:
+    """Build one unit's summary entry."""
+    entry: dict[str, object] = {"result": str(unit.verdict)}
+    if unit.verdict in (Result.EXECUTED, Result.RECOVERED, Result.IMPORTED):
+        entry["executionKey"] = unit.execution_key
+    if unit.verdict is Result.IMPORTED:
+        entry["run"] = unit.run
+    if unit.verdict is Result.FAILED:
+        entry |= {"category": unit.category, "retryable": unit.retryable}
+    if unit.verdict in _RESULTS_WITH_REASON and unit.detail:
+        entry["reason"] = str(unit.detail)
+    failed = [report.name for report in unit.attestations if report.status is AttestationStatus.FAIL]
+    if failed:
+        entry["attestations"] = dict.fromkeys(failed, "fail")
+    return entry
+
+
+def trailers(run: RunDescription) -> dict[str, str]:
+    """Return a run's commit trailers, in order. For a state operation, use `trailers_of`.
+
+    After the source commit, the store inserts the Nyl-Read-* trailers: the state commits that the run started from.
+    """
+    return {
+        commit_message.OPERATION: run.operation,
+        commit_message.RUN_ID: run.run,
+        commit_message.ENVIRONMENT: run.environment,
+        commit_message.SOURCE_COMMIT: run.source_commit,
+        commit_message.RUNNER: run.runner,
+        commit_message.EVALUATED_AT: run.evaluated_at.iso_seconds(),
+        commit_message.VERSION: nyl.__version__,
+    }
+
+
+def _format_headline(operation: str, environment: str, counts: str) -> str:
+    if not counts:
+        return f"nyl: {operation} {environment}"
+    return f"nyl: {operation} {environment} ({counts})"

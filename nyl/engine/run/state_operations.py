@@ -1,0 +1,183 @@
+"""Change the state without running a unit."""
+
+from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct, field
+
+import nyl
+from nyl.core.clock import Instant
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.structs import replace
+from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.model.selectors import units_by_environment
+from nyl.engine.prepare.environment_lookup import state_of
+from nyl.engine.prepare.runners import runner_name
+from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.rules.next_steps import continuing_command, started_rollback
+from nyl.engine.run.commit_messages import _format_headline
+from nyl.engine.run.transaction import Transaction, decide_and_write
+from nyl.git.config import Identity
+from nyl.state.model import commit_message
+from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
+from nyl.state.store import StateStore
+
+if TYPE_CHECKING:  # `plan` uses this module to build a transition, but takes no lease
+    from nyl.state.leasing.session import Session
+
+
+class StateOperation(Struct, frozen=True):
+    """A request to change an environment's state. `name` appears in reports and commits."""
+
+    name: str
+    environment: str
+    author: Identity | None = None
+    wait_lease: timedelta | None = None
+
+
+class Actor(Struct, frozen=True):
+    """The author, run id and time of a change."""
+
+    identity: Identity
+    run: str
+    at: Instant
+
+
+class DraftTransition(Transition, frozen=True):
+    """A transition whose headline and trailers `transition_of` has yet to add."""
+
+    headline: str = ""
+    summary: Mapping[str, object] = {}
+    trailers: Mapping[str, str] = {}
+
+
+class StateChange(Struct, frozen=True):
+    """What an operation writes, and what it reports."""
+
+    transition: Transition = field(default_factory=DraftTransition)
+    count: str = ""
+    """The phrase in the parentheses of the commit's headline, such as `1 held`."""
+    details: Mapping[str, Any] = {}
+    """Report details in addition to the commits."""
+    diagnostics: tuple[Diagnostic, ...] = ()
+
+
+Decide = Callable[[StateSnapshot, Actor], StateChange]
+"""Returns the change for a snapshot, or raises NylError to write nothing."""
+
+
+def operate(workspace: Workspace, operation: StateOperation, decide: Decide) -> Report:
+    """Change the state of a declared environment.
+
+    This needs three round trips to the remote: to take the lease, to confirm it and read the state, and to write.
+    Raises NYL-COMMIT-IDENTITY-MISSING, lease errors and the errors of `decide`.
+    """
+    return operate_on(workspace, state_of(workspace, operation.environment), operation, decide)
+
+
+def operate_on(workspace: Workspace, store: StateStore, operation: StateOperation, decide: Decide) -> Report:
+    """Run `operate` on a store that is already open."""
+    identity = commit_identity(workspace, operation.author)
+    transaction = Transaction(workspace, store, operation.name, identity, operation.wait_lease)
+    with transaction.lease() as session:
+        actor = Actor(identity, transaction.run, workspace.clock.now())
+
+        def decide_change(snapshot: StateSnapshot) -> StateChange:
+            transaction.check_cancelled()
+            return _without_outdated_settled_mark(snapshot, decide(snapshot, actor))
+
+        def write(change: StateChange) -> Report:
+            transition = transition_of(workspace, operation, change, actor)
+            # `conclude` writes and releases the lease in one push. It also deletes the dead runs' refs in `consumes`,
+            # even if there is nothing to write. In that case, clear the list to keep those refs.
+            if transition.empty:
+                transition = replace(transition, consumes=Consumption())
+            landed = session.conclude(transition)
+            return report_of(operation, session.snapshot, change, landed)
+
+        return decide_and_write(session, decide_change, write)
+
+
+def take(workspace: Workspace, store: StateStore, operation: StateOperation, identity: Identity) -> "Session":
+    """Call `Transaction.take` for a state operation that does not use `operate`. The caller must end the session."""
+    return Transaction(workspace, store, operation.name, identity, operation.wait_lease).take()
+
+
+def named_units(environment: str, units: Sequence[str]) -> tuple[str, ...]:
+    """Return the sorted unit names of `--unit` options, without environment prefixes. Raises NYL-USAGE."""
+    named = units_by_environment(units, (environment,)) or {}
+    return tuple(sorted(named.get(environment, ())))
+
+
+def _without_outdated_settled_mark(snapshot: StateSnapshot, change: StateChange) -> StateChange:
+    """If a change edits observed results, make it also remove an outdated `settled` mark from the environment's record.
+
+    Suppose that dev was marked as settled, and then a unit failed. The mark stays in the record, but is ignored while
+    the unit has a condition. If a command only cleared that condition, dev would count as settled without a reconcile.
+    """
+    transition = change.transition
+    if not transition.observed:
+        return change
+    record = transition.environment or snapshot.environment_record
+    if record is None or record.settled is None:
+        return change
+    # Unlike `record.settled`, `snapshot.settled` is None if the mark is outdated.
+    is_mark_valid = snapshot.settled is not None
+    if is_mark_valid:
+        return change
+    return replace(change, transition=replace(transition, environment=replace(record, settled=None)))
+
+
+def report_of(operation: StateOperation, snapshot: StateSnapshot, change: StateChange, landed: Landed) -> Report:
+    """Report the commits that were written and the change's details."""
+    environment_report = replace(
+        landed_section(operation.environment, snapshot, landed),
+        diagnostics=change.diagnostics,
+        continuation=continuing_command(snapshot),
+        started_rollback=started_rollback(snapshot),
+    )
+    return Report(
+        ReportKind.OPERATION,
+        (environment_report,),
+        operation=operation.name,
+        details={**_written_commits(landed), **change.details},
+    )
+
+
+def landed_section(environment: str, snapshot: StateSnapshot, landed: Landed) -> EnvironmentReport:
+    """Return a report section that names the latest commits of the two state branches, `desired` and `observed`.
+
+    `landed` has the commits that a transition has written. For an unchanged branch, the commit comes from `snapshot`.
+    """
+    return EnvironmentReport(
+        environment,
+        desired=landed.desired or snapshot.desired_commit,
+        observed=landed.observed or snapshot.observed_commit,
+        written=frozenset(_written_commits(landed)),
+    )
+
+
+def _written_commits(landed: Landed) -> dict[str, str]:
+    commits = {"desired": landed.desired, "observed": landed.observed}
+    return {name: commit for name, commit in commits.items() if commit is not None}
+
+
+def transition_of(workspace: Workspace, operation: StateOperation, change: StateChange, actor: Actor) -> Transition:
+    """Return a change's transition with its headline and trailers."""
+    command_name = operation.name.replace("state-", "state ", 1)
+    subject = _format_headline(command_name, operation.environment, change.count)
+    all_trailers = {**trailers_of(workspace, operation, actor), **change.transition.trailers}
+    return replace(change.transition, headline=subject, trailers=all_trailers)
+
+
+def trailers_of(workspace: Workspace, operation: StateOperation, actor: Actor) -> dict[str, str]:
+    """Return a state operation's commit trailers, in order. Unlike a run's, they have no source commit."""
+    return {
+        commit_message.OPERATION: operation.name,
+        commit_message.RUN_ID: actor.run,
+        commit_message.ENVIRONMENT: operation.environment,
+        commit_message.RUNNER: runner_name(workspace.environ),
+        commit_message.EVALUATED_AT: actor.at.iso_seconds(),
+        commit_message.VERSION: nyl.__version__,
+    }
