@@ -1,4 +1,15 @@
-"""Identify the people who approve a run."""
+"""Identify the people who approve a run, promote a version or attest an environment.
+
+Suppose that a CI job runs `nyl reconcile --approve db`. The state must record the reviewer, who may not be the person
+who started the job. `find_approvers` therefore passes two *lookups* to `ApproverSources`, which tries them in CI:
+
+1. `ProjectLookup` runs the program in `[approval] lookup` of nyl.toml, and `approver_of` checks what it prints:
+   `{"by": ["<user>"], "source": "production gate", "url": "https://ci.example/run/1"}`. If it fails, no unit runs.
+2. The CI system's own lookup, which the caller supplies.
+
+`choice` has the options that name the approvers instead, such as --approved-by. Outside CI, the default is the Git
+`user`. See docs/guide/approvals.md.
+"""
 
 import json
 import shlex
@@ -32,40 +43,6 @@ _RunProgram = Callable[[Sequence[str], float], bytes]
 """Runs argv with a timeout in seconds, and returns its stdout."""
 Programs = Callable[[Mapping[str, str]], _RunProgram]
 """Returns a `_RunProgram` that adds the given environment variables."""
-
-
-class ProjectLookup(Struct, frozen=True):
-    """Runs the `[approval] lookup` program, which must print the approvers as one JSON object."""
-
-    argv: tuple[str, ...]
-    programs: Programs
-    seconds: float = _LOOKUP_SECONDS
-
-    def __call__(self, question: ApproverQuery) -> Approver:
-        """Return the approvers. Raises NYL-APPROVAL-INVALID."""
-        variables = {
-            "NYL_ENVIRONMENT": question.environment,
-            "NYL_APPROVAL_UNITS": json.dumps(list(question.units)),
-            "NYL_APPROVAL_DIGESTS": json.dumps(dict(question.digests)),
-        }
-        try:
-            run_program = self.programs(variables)
-            printed = run_program(self.argv, self.seconds)
-            return replace(approver_of(printed), command=self.argv)
-        except TimeoutError:
-            raise self._invalid(question, f"it timed out after {self.seconds:g} s") from None
-        except (OSError, ValueError) as problem:
-            raise self._invalid(question, str(problem)) from None
-
-    def _invalid(self, question: ApproverQuery, why: str) -> NylError:
-        return NylError(
-            Code.APPROVAL_INVALID,
-            f"The approval lookup {shlex.join(self.argv)} in nyl.toml failed for {question.environment}: {why}.",
-            "run it manually in the project directory with NYL_ENVIRONMENT, NYL_APPROVAL_UNITS and "
-            'NYL_APPROVAL_DIGESTS set; it must exit with code 0 and print one JSON object such as {"by": ["<user>"], '
-            '"source": "production gate", "url": "https://ci.example/run/1"}',
-            environment=question.environment,
-        )
 
 
 def find_approvers(
@@ -147,6 +124,40 @@ def _no_reviewer_warning(environment: str, approver: Approver) -> Diagnostic:
         Severity.WARNING,
         environment,
     )
+
+
+class ProjectLookup(Struct, frozen=True):
+    """Runs the `[approval] lookup` program, which must print the approvers as one JSON object."""
+
+    argv: tuple[str, ...]
+    programs: Programs
+    seconds: float = _LOOKUP_SECONDS
+
+    def __call__(self, question: ApproverQuery) -> Approver:
+        """Return the approvers. Raises NYL-APPROVAL-INVALID."""
+        variables = {
+            "NYL_ENVIRONMENT": question.environment,
+            "NYL_APPROVAL_UNITS": json.dumps(list(question.units)),
+            "NYL_APPROVAL_DIGESTS": json.dumps(dict(question.digests)),
+        }
+        try:
+            run_program = self.programs(variables)
+            printed = run_program(self.argv, self.seconds)
+            return replace(approver_of(printed), command=self.argv)
+        except TimeoutError:
+            raise self._invalid(question, f"it timed out after {self.seconds:g} s") from None
+        except (OSError, ValueError) as problem:
+            raise self._invalid(question, str(problem)) from None
+
+    def _invalid(self, question: ApproverQuery, why: str) -> NylError:
+        return NylError(
+            Code.APPROVAL_INVALID,
+            f"The approval lookup {shlex.join(self.argv)} in nyl.toml failed for {question.environment}: {why}.",
+            "run it manually in the project directory with NYL_ENVIRONMENT, NYL_APPROVAL_UNITS and "
+            'NYL_APPROVAL_DIGESTS set; it must exit with code 0 and print one JSON object such as {"by": ["<user>"], '
+            '"source": "production gate", "url": "https://ci.example/run/1"}',
+            environment=question.environment,
+        )
 
 
 def approver_of(printed: bytes) -> Approver:

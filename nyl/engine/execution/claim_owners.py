@@ -1,4 +1,11 @@
-"""Read the owners of resources from nyl's state."""
+"""Read the *owners* of resources from nyl's state: the recorded or started units, each with its claims.
+
+Suppose that `dev/db` is about to apply a Terraform state that `prod/db` already uses. `owners_in_other_environments`
+indexes the units of `prod` by their claims, so that `ClaimGuard` finds the conflict.
+
+`Claims` map each resource to its instance id, such as a Terraform state's lineage. The id is None if it is unknown, and
+`ABSENT` if the resource does not exist yet. If `Claims` is None itself, the unit's resources are unknown.
+"""
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -19,22 +26,7 @@ from nyl.units.claims import ClaimSource
 from nyl.units.outcomes import FailureCategory
 
 
-def _document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
-    """Determine claims from a desired document's resolved spec and source commits. Raises NylError."""
-    workspace = units.workspace
-    driver = workspace.recorded_driver(document.unit)
-    if driver is None or not has_claims(driver, document.spec):
-        return {}
-    unit = as_checked(document, driver, workspace)
-    paths = units.source_paths(document, unit)
-    source = ClaimSource(paths, partial(units.project, document), partial(units.project_directory, document))
-    return static_claims(unit.rendered, driver, source)
-
-
-# Reading the owners in an environment's state
-
-
-def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:
+def owners_in_other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:
     """Read the owners in every other environment, including undeclared ones whose state is still on default refs."""
     project = states.workspace.worktree
     found = dict[str, ReadState | NylError]()
@@ -54,9 +46,16 @@ def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | N
             # Other errors mean that the branch holds no usable state, for example because the state was moved.
             if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
                 found[name] = error
-    # An uninitialized environment is included, so that `_reread_other_states` notices its first run.
+    # An uninitialized environment is included, so that the guard rereads it and notices its first run.
     names = found.keys() | (declared.keys() - {own})
     return {name: _index_owners(states, found.get(name)) for name in sorted(names)}
+
+
+def fetch_owners(states: States, name: str) -> ClaimIndex | NylError:
+    """Fetch the current claims of a declared environment, or return the error that prevents it."""
+    states.invalidate()
+    environment = states.workspace.worktree.environments[name]
+    return _index_owners(states, states.read_all([environment]).get(name))
 
 
 def _index_owners(states: States, state: ReadState | NylError | None) -> ClaimIndex | NylError:
@@ -69,29 +68,26 @@ def _index_owners(states: States, state: ReadState | NylError | None) -> ClaimIn
     units = RecordedUnits(states.workspace, snapshot.environment, store.access.repository)
     index = ClaimIndex()
     for name, document in snapshot.desired.items():
-        index.add(_recorded_claimant(units, document, snapshot.observed.get(name)))
-    for unit in _unfinished_claimants(units, snapshot):
+        index.add(recorded_claimant(units, document, snapshot.observed.get(name)))
+    for unit in unfinished_claimants(units, snapshot):
         index.add(unit)
     return index
 
 
-def _recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None) -> Claimant:
+def recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None) -> Claimant:
     """Return a recorded unit with its claims."""
     unit = document.unit
-    applied = observed is not None and observed.receipt is not None
-    claims = _recorded_claims(units, document, observed, applied=applied)
+    has_receipt = observed is not None and observed.receipt is not None
+    claims = _recorded_claims(units, document, observed, has_receipt=has_receipt)
     condition = observed.condition if observed else None
     refused = condition is not None and condition.category == FailureCategory.OWNERSHIP
-    return Claimant(unit.environment, unit.name, unit.kind, claims, unit.uid, applied, refused=refused)
+    return Claimant(unit.environment, unit.name, unit.kind, claims, unit.uid, applied=has_receipt, refused=refused)
 
 
 def _recorded_claims(
-    units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None, *, applied: bool
+    units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None, *, has_receipt: bool
 ) -> Claims | None:
-    """Return the claims that a unit's driver confirmed, or else those of its start record.
-
-    `applied` is whether the unit has a receipt.
-    """
+    """Return the claims that a unit's driver confirmed, or else those of its start record."""
     if document.unit.kind == SCRIPT_KIND:
         return rules.script_claims(document, observed)
     if observed and observed.claims:
@@ -102,7 +98,7 @@ def _recorded_claims(
         return None
     # Earlier versions stored no claims, so they are derived from the unit's source.
     claims = _derive_claims(units, document)
-    if claims and applied:
+    if claims and has_receipt:
         # The receipt shows that the resources existed, but their instance ids are unknown.
         return dict.fromkeys(claims)
     return claims
@@ -110,24 +106,29 @@ def _recorded_claims(
 
 def _derive_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
     with suppress(NylError):
-        return _document_claims(units, document)
+        return document_claims(units, document)
     # The recorded commit can be gone after a force-push. The recorded spec with today's files is the best evidence.
     with suppress(NylError):
-        return _document_claims(replace(units, source=units.workspace.head), document)
+        return document_claims(replace(units, source=units.workspace.head), document)
     return None
 
 
-def _unfinished_claimants(units: RecordedUnits, snapshot: StateSnapshot) -> Iterator[Claimant]:
+def document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
+    """Determine claims from a desired document's resolved spec and source commits. Raises NylError."""
+    workspace = units.workspace
+    driver = workspace.recorded_driver(document.unit)
+    if driver is None or not has_claims(driver, document.spec):
+        return {}
+    unit = as_checked(document, driver, workspace)
+    paths = units.source_paths(document, unit)
+    source = ClaimSource(paths, partial(units.project, document), partial(units.project_directory, document))
+    return static_claims(unit.rendered, driver, source)
+
+
+def unfinished_claimants(units: RecordedUnits, snapshot: StateSnapshot) -> Iterator[Claimant]:
     """Yield the units that a live or killed run has started but not yet recorded on the state refs."""
     for run in snapshot.runs.values():
         for name, document in run.desired.items():
             checkpoint = run.checkpoints.get(name)
             if checkpoint is None or not checkpoint.removed:
-                yield _recorded_claimant(units, document, checkpoint.observed if checkpoint else None)
-
-
-def _environment_claimants(states: States, name: str) -> ClaimIndex | NylError:
-    """Fetch the current claims of a declared environment, or return the error that prevents it."""
-    states.invalidate()
-    environment = states.workspace.worktree.environments[name]
-    return _index_owners(states, states.read_all([environment]).get(name))
+                yield recorded_claimant(units, document, checkpoint.observed if checkpoint else None)

@@ -1,11 +1,15 @@
-"""Warn about changes to the claims of scripts."""
+"""Warn about a change to a script's `spec.claims`, which by itself does not run the script.
+
+Suppose that a commit changes the claims of a script from `db-a` to `db-b`. nyl warns that `db-a` was dropped. If
+another unit owns `db-b`, it warns about that conflict instead, unless the script's execution or plan will report it.
+"""
 
 from collections.abc import Set
 from typing import TYPE_CHECKING
 
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
-from nyl.engine.execution.claims import ClaimGuard, _is_teardown_by_command
+from nyl.engine.execution.claims import ClaimGuard, is_teardown_by_command
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.states import States
@@ -25,7 +29,7 @@ _PLANNED = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 def claim_warnings(
     states: States, prepared: PreparedEnvironment, resolver: "Resolver", only: Set[str] | None, *, planning: bool
 ) -> list[Diagnostic]:
-    """Warn about the scripts that drop a claim, and about the conflicts that no execution or plan step will report."""
+    """Return the warnings for the units in `only`, or for all. `planning` is true for `nyl plan`."""
     ledger = resolver.ledger
     warnings = []
     repository = states.store(prepared.environment).access.repository
@@ -52,7 +56,7 @@ def _needs_claim_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledg
     if resolution.is_skipped or not has_named_claims:
         return False
     document = ledger.desired_of(unit.name)
-    if document is not None and _is_teardown_by_command(document):
+    if document is not None and is_teardown_by_command(document):
         # The pending teardown deletes the resources of the recorded claims, so none is left behind.
         return False
     recorded = rules.script_claims(document, ledger.observed_of(unit.name)) if document else {}

@@ -1,4 +1,11 @@
-"""Run units on threads, and collect their results."""
+"""Run units on worker threads, and hand their results to the run's thread in batches.
+
+Suppose that the scheduler calls `Dispatcher.start` for `db` and `cache`, and that `cache` finishes just after `db`.
+`Dispatcher.ended` waits for `db`, and then *lingers* briefly. It returns both results, which thus share one push.
+
+A *slot* is one thread. Besides units, it runs *evaluations*: the slow work that decides whether a unit must run, such
+as its `fingerprint` program.
+"""
 
 import math
 import queue

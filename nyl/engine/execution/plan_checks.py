@@ -1,4 +1,15 @@
-"""Check a driver's plan before it is applied."""
+"""Check a unit's plan against its `Permission` and the policies, and apply it only if both allow that.
+
+Suppose that a run has --no-destroy, and the plan of `db` deletes a disk. `check_change` returns a `Stop` with the
+reason, and the unit's outcome is `LimitExceeded`, so that it awaits approval. A policy's denial is a `Failed` instead.
+
+| The driver's method | Function | nyl checks |
+| --- | --- | --- |
+| Is marked with `@confirms` | `apply_confirmed` | The plan that the driver submits before its first effect |
+| Is not marked | `apply_within` | A separate plan, and then requires a change with the same digest |
+
+`allowed` is a `Permission`, a change digest that allows only that change, or None to allow any change.
+"""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
@@ -20,42 +31,7 @@ if TYPE_CHECKING:
 _Outcome = TypeVar("_Outcome")
 
 
-def apply_within(
-    allowed: AllowedChange,
-    context: UnitContext,
-    plan: Callable[[], PlanOutcome],
-    apply: Callable[[], _Outcome],
-    policies: "PolicyCheck | None" = None,
-) -> _Outcome | Failed | AwaitingApproval:
-    """Call `plan`, check the result, and then call `apply`, for a driver that does not submit its own plan.
-
-    The driver finds the checked plan's digest in `context.approved_digest`, and must stop if its change differs. If the
-    only limit is an approved digest, that comparison is enough, so `plan` is skipped.
-    """
-    permission = as_permission(allowed)
-    needs_plan = permission.needs_plan or policies is not None
-    if not needs_plan:
-        context.approved_digest = permission.approved_digest
-        return apply()
-    planned = plan()
-    if isinstance(planned, Failed):
-        return replace(planned, started=False)
-    objection = _objection(permission, planned, context, policies)
-    if isinstance(objection, Failed):
-        return objection
-    if objection is not None:
-        return _stopped_outcome(objection, planned, context)
-    # Files that the plan left behind must not affect the execution.
-    if failed := reset_checkout(context):
-        return replace(failed, started=False)
-    context.approved_digest = planned.digest
-    outcome = apply()
-    if isinstance(outcome, AwaitingApproval):
-        return LimitExceeded(outcome.digest, with_new_digest("its plan changed after it was checked", outcome.digest))
-    return outcome
-
-
-def _apply_confirmed(
+def apply_confirmed(
     allowed: AllowedChange,
     context: UnitContext,
     unit: ResolvedUnit,
@@ -104,6 +80,41 @@ def _apply_confirmed(
     return outcome
 
 
+def apply_within(
+    allowed: AllowedChange,
+    context: UnitContext,
+    plan: Callable[[], PlanOutcome],
+    apply: Callable[[], _Outcome],
+    policies: "PolicyCheck | None" = None,
+) -> _Outcome | Failed | AwaitingApproval:
+    """Call `plan`, check the result, and then call `apply`, for a driver that does not submit its own plan.
+
+    The driver finds the checked plan's digest in `context.approved_digest`, and must stop if its change differs. If the
+    only limit is an approved digest, that comparison is enough, so `plan` is skipped.
+    """
+    permission = as_permission(allowed)
+    needs_plan = permission.needs_plan or policies is not None
+    if not needs_plan:
+        context.approved_digest = permission.approved_digest
+        return apply()
+    planned = plan()
+    if isinstance(planned, Failed):
+        return replace(planned, started=False)
+    objection = _objection(permission, planned, context, policies)
+    if isinstance(objection, Failed):
+        return objection
+    if objection is not None:
+        return _stopped_outcome(objection, planned, context)
+    # Files that the plan left behind must not affect the execution.
+    if failed := reset_checkout(context):
+        return replace(failed, started=False)
+    context.approved_digest = planned.digest
+    outcome = apply()
+    if isinstance(outcome, AwaitingApproval):
+        return LimitExceeded(outcome.digest, with_new_digest("its plan changed after it was checked", outcome.digest))
+    return outcome
+
+
 def _with_text(
     unit: ResolvedUnit, context: UnitContext, submitted: Planned, render_text: Callable[[], str] | None
 ) -> Planned | None:
@@ -129,8 +140,9 @@ def _objection(
 
 
 def _log_differing_values(planned: Planned, permission: Permission, context: UnitContext) -> None:
-    """Name the attributes whose values differ from the reviewed plan, which `permission.ceiling` describes."""
-    if attributes := differing_attributes(planned, permission.ceiling):
+    """Name the attributes whose values differ from the reviewed plan."""
+    reviewed = permission.ceiling
+    if attributes := differing_attributes(planned, reviewed):
         context.sink(context.masker.mask(f"nyl: these values differ from the earlier plan: {enumerated(attributes)}"))
 
 

@@ -1,7 +1,7 @@
 """Build the documents that a run stores about its units, and compare them with the stored ones.
 
 Each unit has two documents: the *desired* one has its spec and inputs, and the *observed* one has its receipt and any
-condition. In this module, `recorded` is the document that is already stored.
+condition.
 
 * Before a unit starts, `desired_document` builds its desired document. `changes_of` says how its inputs have changed.
 * When the unit ends, `receipt_checkpoint` or `condition_checkpoint` builds its observed document.
@@ -175,8 +175,8 @@ def changed_without_running(
         return False
     if recorded.spec != document.spec or recorded.resolved_spec != document.resolved_spec:
         return True
-    # `readiness` lists the problems that would keep the unit's teardown from completing.
-    if recorded.readiness != document.readiness or recorded.execution_key != document.execution_key:
+    has_other_teardown_obstacles = recorded.readiness != document.readiness
+    if has_other_teardown_obstacles or recorded.execution_key != document.execution_key:
         return True
     # The unit was deployed from uncommitted files with --worktree, and the source is now an ordinary commit.
     if is_snapshot_ref(recorded.source_revision) and not is_snapshot_ref(document.source_revision):

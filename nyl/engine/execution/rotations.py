@@ -129,10 +129,7 @@ class Rotations:
         *,
         is_status: bool = False,
     ) -> tuple[Diagnostic, ...]:
-        """Warn about the units that keep an old value, except for the `reapplied` ones.
-
-        `resolutions` has each unit's status, and `ledger` is the state with this run's results on top.
-        """
+        """Warn about the units that keep an old value, except for the `reapplied` ones."""
         units_with_secrets = [
             name for name in self._prepared.order if name in self._keys_by_unit and name not in reapplied
         ]

@@ -7,9 +7,13 @@ Each push also reads new holds. So that a unit does not miss a hold while it wai
 only once the slot is free. Deciding whether `app` must run may need a slow *evaluation*, such as its `fingerprint`
 program. That runs in a slot too, so that it never delays a push.
 
-Start reading at `Scheduler.run`. Its `agenda` says which units are ready and what their results unblock, and
-`agenda.ledger` is the state with this run's results on top. A *wave* runs the ready units and all that they unblock.
-`Scheduler._run_until_done` is the loop of a wave, and `Dispatcher` has its threads.
+`Scheduler.run` asks its `agenda` which units are ready, and what their results unblock. A *wave* runs the ready units
+and all that they unblock, on the threads of a `Dispatcher`. `_run_until_done` repeats four steps for it:
+
+1. `_collect` takes the finished results, and `_check_stop` ends the wave after a cancellation or an expired lease.
+2. `_queue_unblocked` queues the consumers that waited only for those units.
+3. The queued units get the free slots.
+4. `_push_and_start` pushes the results and the start records, and then starts the units.
 """
 
 import heapq

@@ -1,15 +1,6 @@
 """The agendas that execute ready units and inspect uncertain ones.
 
-An *agenda* supplies the scheduler with work. The scheduler calls its methods in this order:
-
-* `ready` lists the units that may start.
-* `begin` returns a unit's start record, and the function that does the work.
-* `checkpoint` converts that function's outcome to the unit's result.
-* `advance` finds the units that this result unblocks.
-* `renew` updates the statuses once no unit is running.
-
-Both agendas leave each unit's status to the `Resolver`. Its *ledger* is the state with this run's results on top, and
-has two documents per unit: the *desired* one with its spec, and the *observed* one with its receipt.
+`agenda.py` explains the order in which the scheduler calls their methods. The `Resolver` decides each unit's status.
 
 Suppose that a run was killed while it executed `db`, on which `app` depends. The recovery policy of `db` then decides
 what follows. With `converge`, `db` is safe to run again. With `inspect`:

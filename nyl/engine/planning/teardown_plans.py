@@ -110,7 +110,7 @@ def _plan_environment(
     # 3. Decide whether each teardown could start. `preview` is a dry run, unrelated to preview environments. It stores
     # its decisions in `lifecycle`, and `deletions` returns them. The outcome is empty, because nothing has run.
     teardowns = lifecycle.agenda(ledger, only=named)
-    teardowns.preview()
+    teardowns.dry_run()
     deletions = lifecycle.deletions(ledger, RunOutcome())
     wait_warnings = _wait_warnings(environment.name, deletions, named, revision)
 

@@ -1,20 +1,21 @@
-"""Keep the records of the units that leave the ownership set, from their removal to the end of their teardown.
+"""Mark the units that leave an environment as deleting, and find the marked ones.
 
 Suppose that a commit deletes the declaration of `db`. Its `deletionPolicy` and its driver determine the *effect* of
-leaving: `db` is torn down, retained as a tombstone, or released. `teardowns.py` decides when, and uses this module in
-this order:
+leaving: `db` is torn down, retained as a tombstone, or released. A run uses this module in this order:
 
-1. `settle_units` marks `db` as deleting, or `with_request` does for `nyl teardown`. The mark goes into the *ledger*:
-   the state that the run has read (`ledger.snapshot`), with the run's changes on top (`ledger.desired`).
-2. `is_outside` selects the marked units, and a `TeardownRecord` collects the decisions about them.
-3. `driver_options` instructs the driver. `as_recorded` and `teardown_checkpoint` turn its outcome into a checkpoint. If
-   a new teardown failed before it destroyed anything, `unstarted_checkpoint` is used instead.
+1. `mark_leaving_units` sets the field `deletion` in the desired document of `db`, and puts that into `ledger.desired`.
+   For `nyl teardown`, `with_request` builds the marked document instead.
+2. `is_outside` selects the units whose deletion `teardowns.py` decides on.
+3. `find_leaving` lists the units that plans and reports show as leaving.
 
-`find_leaving` serves plans and reports, and lists only units that the environment no longer selects. `is_outside` is
-broader: it adds the leaving units that are held, and selected ones that `nyl teardown` or a change of kind has marked.
+| A deployed unit that is | `is_outside` | `find_leaving` |
+| --- | --- | --- |
+| No longer selected | Yes | Yes |
+| No longer selected, but held | Yes | No |
+| Still selected, but marked by `nyl teardown` or a change of its kind | Yes | No |
+| A tombstone | No | No |
 
-A unit's `document` is its desired state, whose field `deletion` is the mark. `owned` is the ownership set, and `kinds`
-knows each recorded unit's driver and newest deletion policy.
+`owned` is the ownership set, and `kinds` knows each recorded unit's driver and newest deletion policy.
 """
 
 from collections.abc import Callable, Mapping, Set
@@ -44,8 +45,8 @@ from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DeletionReason, DesiredUnit, LifecycleState
 
 
-class Settlement(Struct, frozen=True):
-    """The units that `settle_units` marked as leaving or returning. This is unrelated to a *settled* environment."""
+class LifecycleChanges(Struct, frozen=True):
+    """The units that `mark_leaving_units` marked as leaving or returning."""
 
     owned: Mapping[str, Kind]
     """The ownership set with each unit's declared kind."""
@@ -64,7 +65,9 @@ class Settlement(Struct, frozen=True):
 # Mark the leaving units
 
 
-def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds, *, deletes: bool) -> Settlement:
+def mark_leaving_units(
+    ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds, *, deletes: bool
+) -> LifecycleChanges:
     """Mark the recorded units that have left the ownership set as deleting, and those that have returned as active.
 
     `deletes` is false in a run with --unit, which only restores the units that have returned.
@@ -95,15 +98,15 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
             ledger.drop(name)
         else:
             ledger.desired[name] = transition.document
-    return Settlement(owned, transitions, before, _units_with_changed_policy(ledger))
+    return LifecycleChanges(owned, transitions, before, _units_with_changed_policy(ledger))
 
 
-def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> None:
-    """Undo `settle_units`, so that it can be repeated after another writer has changed the state.
+def undo_marks(ledger: Ledger, changes: LifecycleChanges, kept: Set[str]) -> None:
+    """Undo `mark_leaving_units`, so that it can be repeated after another writer has changed the state.
 
     The units in `kept` are not reset, because this run has started them or imported their results.
     """
-    changed = settlement.moves.keys() | settlement.updated
+    changed = changes.moves.keys() | changes.updated
     for name in changed - kept:
         ledger.dropped.discard(name)
         ledger.desired.pop(name, None)
@@ -117,7 +120,7 @@ def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedK
     name = document.unit.name
     uid = document.unit.uid
     # `ledger.desired` has the documents that this run changed. Suppose that one says Retain, and the state Teardown.
-    # Copy Retain to `kinds`, so that it still applies if `undo_settlement` resets the ledger and `settle_units` reruns.
+    # Copy Retain to `kinds`, so that it still applies after `undo_marks` has reset the ledger.
     if uid is not None and name in ledger.desired:
         kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
     updated = kinds.with_policy(document)
@@ -130,7 +133,7 @@ def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedK
 def _successor_address(ledger: Ledger, name: str) -> str | None:
     """Return the address of the unit whose resources a leaving unit's teardown would probably destroy.
 
-    This *successor* is typically the same unit under a new name, which `twins.py` has found and stored in
+    This *successor* is typically the same unit under a new name, which the run has stored in
     `ledger.look_alikes`. --allow-teardown skips a leaving unit that has a successor.
     """
     look_alike = ledger.look_alikes.get(name)
@@ -162,7 +165,7 @@ def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: Recor
     document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
     # Ignore an earlier mark, which would decide the effect in place of the policy and the driver.
     effect = kinds.leaving_effect(replace(document, deletion=None))
-    # Here, `look_alikes` has only true successors: units that share the resources, and that --all does not tear down.
+    # `nyl teardown --all` lists only the units that share the resources, and that it does not tear down.
     successor = ledger.look_alikes.get(name)
     if successor is None:
         return with_teardown_request(document, intent, effect)
@@ -234,16 +237,16 @@ def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
 # List the leaving units: `recorded_before`, then `find_leaving`, then `leaving_warning`
 
 
-def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
-    """Return the desired documents for `find_leaving`: after the import of dead runs, but before `settle_units`."""
+def recorded_before(ledger: Ledger, changes: LifecycleChanges) -> Mapping[str, DesiredUnit]:
+    """Return the desired documents for `find_leaving`: with the results of dead runs, but without this run's marks."""
     changed_by_dead_runs = ledger.takeover.touched
     torn_down_by_dead_runs = ledger.takeover.removed & ledger.dropped
     documents = dict(ledger.snapshot.desired)
-    newly_leaving = settlement.having(LifecycleChange.LEFT)
+    newly_leaving = changes.having(LifecycleChange.LEFT)
     # The snapshot lacks the changes of dead runs. It can also be outdated for a newly leaving unit: if a hotfix lacked
-    # the unit, the snapshot has a tombstone, which `find_leaving` would skip. In `settlement.before`, it is active.
+    # the unit, the snapshot has a tombstone, which `find_leaving` would skip. In `changes.before`, it is active.
     for name in changed_by_dead_runs.union(newly_leaving):
-        document = settlement.before.get(name) or ledger.desired_of(name)
+        document = changes.before.get(name) or ledger.desired_of(name)
         if document is not None:
             documents[name] = document
     for name in torn_down_by_dead_runs:

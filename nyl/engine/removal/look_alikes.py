@@ -1,4 +1,15 @@
-"""Find the new unit whose spec resembles that of a leaving one."""
+"""Find a leaving unit's *look-alike*: a new unit of the same kind that may be the same unit under another name.
+
+Suppose that a commit renames `db` to `database` without `movedFrom`. Tearing down `db` would destroy the resources of
+`database`. `find_look_alikes` takes the first match from this table:
+
+| The declared unit | `shares_resources`, which stops the teardown |
+| --- | --- |
+| Is the *successor*: the match that an earlier run stored in the `deletion` of `db` | Yes |
+| Has a `movedFrom` that matches no record, and the Git history is unavailable | Yes |
+| Has an equal spec | Yes, unless the spec reads `NYL_UNIT` |
+| Differs in one field, and is not a script | No, so it only causes a warning |
+"""
 
 from collections.abc import Iterable, Mapping, Sequence, Set
 from functools import cache
@@ -17,6 +28,28 @@ from nyl.units.driver import Driver
 
 _MIN_EQUAL_FIELDS = 2
 """Two specs that differ in one field are similar only if at least this many other fields are equal."""
+
+
+def find_look_alikes(
+    units: Mapping[str, CheckedUnit], state: StateSnapshot, history: NamesInHistory | None = None
+) -> dict[str, LookAlike]:
+    """Return the best match of each leaving unit that has one."""
+    leaving = []
+    for name, document in state.desired.items():
+        if name in units:
+            continue
+        # Neither a tombstone nor a unit without an incarnation is torn down.
+        if document.unit.uid and document.lifecycle is not LifecycleState.RETAINED:
+            leaving.append(name)
+    if not leaving:
+        return {}
+    search = _LookAlikeSearch(units, state, set(leaving), history)
+    found = {}
+    for name in leaving:
+        match = search.best_match(name)
+        if match is not None:
+            found[name] = match
+    return found
 
 
 class _LookAlikeSearch:
@@ -59,7 +92,7 @@ class _LookAlikeSearch:
         if name is None:
             return None
         successor = self._by_present_or_former_name.get(name)
-        if successor is None or _is_separate(leaving, successor):
+        if successor is None or is_separate(leaving, successor):
             return None
         return successor
 
@@ -75,7 +108,7 @@ class _LookAlikeSearch:
         candidates = []
         for other in sorted(names):
             unit = self._units[other].rendered
-            if (unit.api_version, unit.kind) == kind and not _is_separate(leaving, unit):
+            if (unit.api_version, unit.kind) == kind and not is_separate(leaving, unit):
                 candidates.append(unit)
         return candidates
 
@@ -113,28 +146,6 @@ class _LookAlikeSearch:
         return _comparable(unit.rendered.spec, unit.driver, self._new_or_leaving)
 
 
-def _find_look_alikes(
-    units: Mapping[str, CheckedUnit], state: StateSnapshot, history: NamesInHistory | None = None
-) -> dict[str, LookAlike]:
-    """Return the best match of each leaving unit that has one."""
-    leaving = []
-    for name, document in state.desired.items():
-        if name in units:
-            continue
-        # Neither a tombstone nor a unit without an incarnation is torn down.
-        if document.unit.uid and document.lifecycle is not LifecycleState.RETAINED:
-            leaving.append(name)
-    if not leaving:
-        return {}
-    search = _LookAlikeSearch(units, state, set(leaving), history)
-    found = {}
-    for name in leaving:
-        match = search.best_match(name)
-        if match is not None:
-            found[name] = match
-    return found
-
-
 def _recorded_successor(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> str | None:
     """Return the successor that an earlier run found, or else a former name that is declared again."""
     if leaving.deletion and leaving.deletion.successor:
@@ -143,7 +154,7 @@ def _recorded_successor(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) 
     return next((old for old in moved_from(leaving.spec) if old in units), None)
 
 
-def _is_separate(leaving: DesiredUnit, other: RenderedUnit) -> bool:
+def is_separate(leaving: DesiredUnit, other: RenderedUnit) -> bool:
     """Return whether two scripts both have claims, and none in common. In other kinds, `claims` may mean anything."""
     return leaving.unit.kind == other.kind == SCRIPT_KIND and are_separate(leaving.spec, other.spec)
 
@@ -171,7 +182,7 @@ def _compare(before: Data, after: Data, rendered: RenderedUnit) -> LookAlike | N
         # Equal commands that read the unit's name work on separate resources.
         reads_name = "NYL_UNIT" in str(before)
         return LookAlike(rendered, shares_resources=not reads_name)
-    # One other field can make a script do something else entirely. `TwinSearch` compares their teardowns instead.
+    # One other field can make a script do something else entirely. `twins.py` compares their teardowns instead.
     if rendered.kind == SCRIPT_KIND:
         return None
     fields = before.keys() | after.keys()

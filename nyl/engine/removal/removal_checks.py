@@ -1,26 +1,23 @@
-"""Check that a unit was removed on purpose, and find out whether its resources are destroyed or retained.
+"""Decide what a reconcile does with the recorded units that its source commit lacks.
 
-Suppose that `db` is in nyl's state, but missing from the source commit. It then *leaves* the environment, but its
-author may not want a teardown:
+Suppose that `db` is in nyl's state, but missing from the source commit. Its author may not want a teardown, so
+`check_removals` updates its desired document in the ledger first:
 
-* Its file may no longer parse, or be encrypted. `RemovalEvidence` then raises an error.
-* A commit that the environment skipped may have set `deletionPolicy: Retain`, which keeps the resources.
-  `RemovalEvidence` therefore takes the policy from the unit's newest declaration in the Git history.
-* The commit may be a hotfix that branched off before `db` was added. `db` is then *spared*: it becomes a tombstone with
-  an unchanged policy, until a commit declares or removes it.
+| Case | Result |
+| --- | --- |
+| Its file no longer parses, or is encrypted | An error from `removal_evidence.py` |
+| Its newest declaration has Retain, even in a commit that the environment skipped | It gets Retain |
+| The source commit is a rollback, and a Retain was merged since | It gets Retain |
+| The source commit is a hotfix that branched off before `db` was added | It is *spared* |
+| Otherwise | It gets the policy of its newest declaration |
 
-The file has three parts: `check_removals` for a reconcile or a plan, `RemovalEvidence` for reading one commit and its
-history, and `check_decommission` for `nyl teardown --all`. Both checks work on the *ledger*: the stored state with the
-run's changes on top. A `document` is a unit's desired state in that ledger, and a *declaration* its YAML in a commit.
+A spared unit becomes a tombstone with an unchanged policy, until a commit declares or removes it.
 
 Besides the source commit, three commits matter:
 
     deployed commit   the source commit of the environment's last reconcile
     recorded commit   `document.source_commit`, from which one unit was last changed
     checkout          HEAD, which can be newer than the source commit, as in a rollback
-
-A commit has *inherited* a Retain if it descends from the commit with that Retain, or if their merge base has Retain
-too. Only such a commit can remove the Retain. An old branch that never had it cannot.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -45,8 +42,6 @@ from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 
-# Reconciles and plans
-
 
 def check_removals(
     prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, forks: Forks | None = None
@@ -65,10 +60,7 @@ def check_removals(
     warnings = []
     for name, document in leaving.items():
         updated = kinds.with_policy(document, policies[name])
-        spared_since_commit = None
-        if forks is not None:
-            spared_since_commit = _commit_if_spared(prepared, ledger, forks, kinds, updated)
-        if spared_since_commit:
+        if forks is not None and (spared_since_commit := _commit_if_spared(prepared, ledger, forks, kinds, updated)):
             updated = mark_retained(updated, spared_since_commit)  # makes it a tombstone
             # Skip the warning if the unit has no teardown, because the user then has nothing to decide. Also skip it if
             # the source commit declares the name with another kind, because nyl then releases the tombstone at once.
@@ -106,8 +98,8 @@ def _newest_policies(
     """Return the policies of leaving units by name, from the source commit's history and from the checkout's."""
     # A pull request is read as one commit. A squash merge would drop a Retain that only its intermediate commits have.
     commit = as_squashed(workspace, prepared.source)
-    policies = deletion_policies(workspace, prepared.environment, commit, documents, _deployed_commit(ledger))
-    retained = _retained_in_checkout(workspace, prepared.environment, _source_or_snapshot_base(prepared), documents)
+    policies = deletion_policies(workspace, prepared.environment, commit, documents, deployed_commit(ledger))
+    retained = retained_in_checkout(workspace, prepared.environment, _source_or_snapshot_base(prepared), documents)
     return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
 
 
@@ -142,7 +134,7 @@ def _can_be_spared(prepared: PreparedEnvironment, ledger: Ledger, document: Desi
     if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
         return False
     # A run at this commit has already decided to delete the unit, and deciding again would deepen a shallow clone.
-    is_already_decided = document.deletion is not None and _deployed_commit(ledger) == prepared.source.commit
+    is_already_decided = document.deletion is not None and deployed_commit(ledger) == prepared.source.commit
     return not is_already_decided
 
 
@@ -155,8 +147,8 @@ def _last_declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:
     return document.source_commit
 
 
-def _deployed_commit(ledger: Ledger) -> str | None:
-    """Return the environment's last reconciled commit."""
+def deployed_commit(ledger: Ledger) -> str | None:
+    """Return the source commit of the environment's last reconcile."""
     record = ledger.snapshot.environment_record
     return record.source_commit if record else None
 
@@ -187,10 +179,10 @@ def _declared_in_checkout(
     return frozenset(enabled)
 
 
-def _retained_in_checkout(
+def retained_in_checkout(
     workspace: Workspace, environment: Environment, source: str | None, documents: Iterable[DesiredUnit]
 ) -> Iterator[str]:
-    """Yield the units whose newest declaration up to HEAD has Retain, unless `source` has inherited that Retain.
+    """Yield the units whose newest declaration up to HEAD has Retain, unless the history of `source` has it too.
 
     A Retain that is merged before a rollback must protect its unit, although the older commit cannot contain it.
     """

@@ -6,8 +6,8 @@ Suppose that a commit renames `db` to `database` without `movedFrom`. To nyl, `d
 2. Other warnings say that the teardown of `db` is pending, and that `db` owns a resource which `database` claims. Their
    fixes would compete with that advice, so `with_rename_fixes` replaces them.
 
-The `ledger` is the stored state with the run's changes on top. The run has already compared the leaving units with the
-others, and `ledger.look_alikes` maps `db` to `database`. `moved_warning` builds NYL-UNIT-MOVED from such an entry.
+`twins.py` has already found the pair, and `ledger.look_alikes` maps `db` to `database`. `moved_warning` builds
+NYL-UNIT-MOVED from such an entry.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -52,6 +52,62 @@ def with_rename_fixes(
     return tuple(warnings)
 
 
+def moved_warning(ledger: Ledger, old: str) -> Diagnostic:
+    """Build NYL-UNIT-MOVED for a leaving unit that has a look-alike or a twin."""
+    leaving = ledger.desired_of(old) or ledger.snapshot.desired.get(old)
+    warning = _warning_without_hint(ledger, old)
+    if leaving is None:
+        return warning
+    return replace(warning, fix=with_claims_hint(warning.fix, leaving, ledger.look_alikes[old]))
+
+
+def _warning_without_hint(ledger: Ledger, old: str) -> Diagnostic:
+    environment = ledger.snapshot.environment
+    match = ledger.look_alikes[old]
+    new = match.unit
+    if match.environment is None:  # a rename within this environment
+        has_run = ledger.provenance_of(new.name) is not None
+        return look_alike_warning(environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
+    fix = Sentence(f"drop {old} and keep the resources with ", command("state forget", environment, unit=old))
+    if new.name == old:
+        steps = move_steps(old, environment, match.environment)
+        fix = Sentence(f"if it has not run in {match.environment} yet, ", steps, "; otherwise ", fix)
+    message = f"unit {old} is leaving {environment} and resembles unit {match.address} ({new.location})"
+    return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, old, new.location)
+
+
+def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run: bool, dropped: bool) -> Diagnostic:
+    """Build NYL-UNIT-MOVED for a rename within one environment.
+
+    `movedFrom` is too late once the new unit `has_run`. `dropped` says that this run deletes the old unit's records.
+    """
+    fix = f"if this is a rename, add `movedFrom: {old}` to the spec of {new.name} to keep its state"
+    if has_run and dropped:
+        fix = f"a rename needs `movedFrom: {old}` before {new.name} first runs; check the resources of {new.name}"
+    elif has_run:
+        fix = Sentence(
+            f"a rename needs `movedFrom: {old}` before {new.name} first runs; since it has run, drop {old} and "
+            "keep the resources with ",
+            command("state forget", environment, unit=old),
+        )
+    message = f"unit {old} is leaving {environment} and resembles unit {new.name} ({new.location})"
+    return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, new.name, new.location)
+
+
+def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> str:
+    """Extend a fix with the advice to declare claims, if nyl had to guess that two scripts share resources."""
+    if leaving.unit.kind != SCRIPT_KIND:
+        return fix
+    if twin is not None and not is_guess(leaving, twin):
+        return fix
+    return Sentence(fix, "; to avoid this guess in the future, list each Command's resources in `spec.claims`")
+
+
+def is_guess(leaving: DesiredUnit, twin: LookAlike) -> bool:
+    """Return whether a look-alike or twin was matched by its spec's text, and not by its claims."""
+    return leaving.unit.kind != SCRIPT_KIND or not have_claims(leaving.spec, twin.unit.spec)
+
+
 def _with_rename_fix(ledger: Ledger, diagnostics: list[Diagnostic], old: str, warning: Diagnostic) -> list[Diagnostic]:
     """Copy the fix of one NYL-UNIT-MOVED `warning` to the diagnostics that the same rename causes."""
     # After a move to another environment, the warning is about the old unit, so `new` equals `old`.
@@ -93,60 +149,3 @@ def _caused_by_rename(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: st
     if recorded_owner(ledger.observed_of(new)) == old_address:
         units_and_codes.add((new, Code.UNIT_FAILED))
     return [each for each in diagnostics if (each.unit, each.code) in units_and_codes]
-
-
-def is_guess(leaving: DesiredUnit, twin: LookAlike) -> bool:
-    """Return whether a look-alike or twin was matched by its spec's text, and not by its claims."""
-    return leaving.unit.kind != SCRIPT_KIND or not have_claims(leaving.spec, twin.unit.spec)
-
-
-def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> str:
-    """Extend a fix with the advice to declare claims, if nyl had to guess that two scripts share resources."""
-    if leaving.unit.kind != SCRIPT_KIND:
-        return fix
-    if twin is not None and not is_guess(leaving, twin):
-        return fix
-    return Sentence(fix, "; to avoid this guess in the future, list each Command's resources in `spec.claims`")
-
-
-def moved_warning(ledger: Ledger, old: str) -> Diagnostic:
-    """Build NYL-UNIT-MOVED for a leaving unit that has a look-alike or a twin."""
-    leaving = ledger.desired_of(old) or ledger.snapshot.desired.get(old)
-    warning = _moved_warning(ledger, old)
-    if leaving is None:
-        return warning
-    return replace(warning, fix=with_claims_hint(warning.fix, leaving, ledger.look_alikes[old]))
-
-
-def _moved_warning(ledger: Ledger, old: str) -> Diagnostic:
-    """Build the warning without the hint about claims."""
-    environment = ledger.snapshot.environment
-    match = ledger.look_alikes[old]
-    new = match.unit
-    if match.environment is None:  # a rename within this environment
-        has_run = ledger.provenance_of(new.name) is not None
-        return look_alike_warning(environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
-    fix = Sentence(f"drop {old} and keep the resources with ", command("state forget", environment, unit=old))
-    if new.name == old:
-        steps = move_steps(old, environment, match.environment)
-        fix = Sentence(f"if it has not run in {match.environment} yet, ", steps, "; otherwise ", fix)
-    message = f"unit {old} is leaving {environment} and resembles unit {match.address} ({new.location})"
-    return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, old, new.location)
-
-
-def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run: bool, dropped: bool) -> Diagnostic:
-    """Build NYL-UNIT-MOVED for a rename within one environment.
-
-    `movedFrom` is too late once the new unit `has_run`. `dropped` says that this run deletes the old unit's records.
-    """
-    fix = f"if this is a rename, add `movedFrom: {old}` to the spec of {new.name} to keep its state"
-    if has_run and dropped:
-        fix = f"a rename needs `movedFrom: {old}` before {new.name} first runs; check the resources of {new.name}"
-    elif has_run:
-        fix = Sentence(
-            f"a rename needs `movedFrom: {old}` before {new.name} first runs; since it has run, drop {old} and "
-            "keep the resources with ",
-            command("state forget", environment, unit=old),
-        )
-    message = f"unit {old} is leaving {environment} and resembles unit {new.name} ({new.location})"
-    return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, new.name, new.location)

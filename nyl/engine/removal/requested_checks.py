@@ -1,4 +1,17 @@
-"""Find the units that a requested teardown must not destroy."""
+"""Find the declarations that protect a unit from `nyl teardown`, which deploys no commit of its own.
+
+Suppose that `main` has just given `db` Retain, and a person runs `nyl teardown --all` in an outdated checkout. `db`
+must survive, so `check_decommission` reads the deletion policies from several commits. A Retain in any of them counts:
+
+| Commit | It is read |
+| --- | --- |
+| The source commit that a reconcile would use, or that of --source | If it is available |
+| The tip of its branch | If that is newer, the branch is protected, and there is no --source |
+| The environment's last reconciled commit | Unless one of the above contains it and may be deployed |
+| The checkout | Unless the source commit's history has the same Retain |
+
+`current_commits` makes a similar choice for the exclusions of Terragrunt, which also stop `nyl teardown --unit`.
+"""
 
 from collections.abc import Collection
 
@@ -11,7 +24,7 @@ from nyl.engine.prepare.protected_refs import confirm_reachable
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import allowed_tips, decide_source, newer_tips
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal.removal_checks import _deployed_commit, _retained_in_checkout
+from nyl.engine.removal.removal_checks import deployed_commit, retained_in_checkout
 from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.removal.twins import surviving_twins
 from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, policy_of, spared_since
@@ -20,8 +33,6 @@ from nyl.git.history import search_history
 from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DesiredUnit
-
-# `nyl teardown`
 
 
 class _SelectedSource(Struct, frozen=True):
@@ -38,21 +49,16 @@ def check_decommission(
 ) -> None:
     """Find the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
 
-    The command deploys no commit, so the policies come from the one that a reconcile would use, or from `override`, the
-    value of --source. `_commits_for_teardown_all` may add the branch's tip and the deployed commit, so that an outdated
-    checkout or an unmerged branch cannot remove Retain. A Retain in any of these commits protects the unit.
-
-    The results are stored in the arguments:
+    `override` is the value of --source. The results are stored in the arguments:
 
     * `kinds.policies` receives each unit's deletion policy, which overrides the recorded one.
-    * `ledger.look_alikes` receives the scripts to skip, because a unit that is not torn down, their *twin*, manages the
-      same resources.
+    * `ledger.look_alikes` receives the scripts to skip, because a unit that stays manages the same resources.
     """
     documents = [each for each in ledger.recorded.values() if can_change_policy(each) and kinds.tears_down(each)]
     if not documents:
         return
     remote = SourceRemote(workspace)
-    deployed = _deployed_commit(ledger)
+    deployed = deployed_commit(ledger)
     source = _selected_source(workspace, environment, ledger, override)
     commits = _commits_for_teardown_all(remote, environment, ledger, source, override)
     policies_per_commit = [deletion_policies(workspace, environment, commit, documents, deployed) for commit in commits]
@@ -87,19 +93,19 @@ def current_commits(workspace: Workspace, environment: Environment, ledger: Ledg
     if commits and source.is_allowed:
         return _newer_branch_tips(remote, environment, ledger, commits[0]) or commits
     # No reconcile can run from the source commit, so the deployed commit counts too.
-    return commits + _if_available(remote, _deployed_commit(ledger))
+    return commits + _if_available(remote, deployed_commit(ledger))
 
 
 def _retained_outside_source(
     workspace: Workspace, environment: Environment, source: str | None, documents: Collection[DesiredUnit]
 ) -> set[str]:
-    """Return the units that the checkout retains, and the spared ones that any ref of the environment retains."""
-    retained = set(_retained_in_checkout(workspace, environment, source, documents))
+    """Return the units that the checkout retains, and those that a hotfix lacks and any allowed ref retains."""
+    retained = set(retained_in_checkout(workspace, environment, source, documents))
     spared = [document.unit for document in documents if spared_since(document)]
     if not spared:
         return retained
     history = DeclarationHistory(workspace, environment)
-    # The environment's source lacks a spared unit, so its newest declaration is on another branch.
+    # The hotfix branched off before such a unit was added, so its newest declaration is on another branch.
     for tip in filter(workspace.has_project_at, allowed_tips(workspace, environment)):
         for unit in spared:
             declarations = history.under_any_name(unit, [unit.name], tip)
@@ -118,7 +124,7 @@ def _commits_for_teardown_all(
     if commits and follows_branch:
         commits += _newer_branch_tips(remote, environment, ledger, commits[0])
 
-    deployed = _deployed_commit(ledger)
+    deployed = deployed_commit(ledger)
     if not deployed or deployed == source.commit:
         return commits
     if not remote.has_commit(deployed):

@@ -36,7 +36,7 @@ from nyl.engine.execution.unit_reports import condition_stop, finished_report, i
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.model.unit_graph import are_local
-from nyl.engine.removal.leaving import Settlement
+from nyl.engine.removal.leaving import LifecycleChanges
 from nyl.engine.removal.teardown_results import TeardownRecord, remaining_resources
 from nyl.engine.rules.approvals import approve_option
 from nyl.engine.rules.conditions import hold_stop
@@ -105,20 +105,10 @@ class Deletions(Struct, frozen=True, dict=True):
     """
 
     ledger: Ledger
-    """The state as the run read it (`snapshot`), its changes (`desired`, `dropped`), and both combined (`recorded`).
-
-    `takeover` lists the units that it imported from dead runs.
-    """
-    settlement: Settlement = field(default_factory=lambda: Settlement({}))
-    """The ownership set (`owned`), and the units that this run found to have left it or returned (`moves`).
-
-    `having(change)` lists the units whose move is that `LifecycleChange`.
-    """
+    settlement: LifecycleChanges = field(default_factory=lambda: LifecycleChanges({}))
+    """The ownership set (`owned`), and the units that this run found to have left it or returned (`moves`)."""
     record: TeardownRecord = field(default_factory=TeardownRecord)
-    """Each leaving unit's decision, its last documents, and its `effects` entry: teardown, retain or release.
-
-    `unused` lists the units that never ran, and `allowed` the dependents that --allow-dependents overrode.
-    """
+    """Each leaving unit's decision, its last documents, and its `effects` entry: teardown, retain or release."""
     outcome: RunOutcome = field(default_factory=RunOutcome)
     """The teardowns that ran (`ended`)."""
     before: Mapping[str, ObservedUnit] = {}
@@ -528,8 +518,8 @@ def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> li
     options: list[str] = []
     if _has_only_local_dependents(decision):
         options.append("--allow-dependents")
-    # `readiness` lists the obstacles to a complete teardown. A teardown that has started continues despite them.
-    if document.readiness and not is_in_progress(document):
+    would_be_incomplete = bool(document.readiness)
+    if would_be_incomplete and not is_in_progress(document):
         options.append("--allow-incomplete")
     return options
 

@@ -1,4 +1,16 @@
-"""Record the results of a run's deletions."""
+"""Record the outcome of a teardown, and collect a run's deletions for its report.
+
+Suppose that a run tears down `db`. `driver_options` instructs the driver, and its outcome then becomes a checkpoint:
+
+| Outcome | Checkpoint from | It records |
+| --- | --- | --- |
+| `Removed` | `teardown_checkpoint` | The removal, and the resources that may remain |
+| `Waiting` | `teardown_checkpoint` | The progress from which a later run continues |
+| `Failed` before it destroyed anything | `unstarted_checkpoint` | No failure, so the teardown stays pending |
+| Any other failure, or `Uncertain` | `as_recorded`, then `teardown_checkpoint` | A condition |
+
+The run's `TeardownRecord` keeps the decision and the result for each leaving unit.
+"""
 
 from msgspec import Struct, field
 
@@ -32,7 +44,7 @@ class TeardownRecord(Struct):
     released: dict[str, object] = {}
     """Released unit -> its `remaining_resources`."""
     allowed: dict[str, tuple[str, ...]] = {}
-    """Unit -> the dependents that --allow-dependents overrode."""
+    """Unit -> the consumers that --allow-dependents overrode."""
     incomplete: dict[str, str] = {}
     """Unit -> the resources that its teardown may have left behind."""
     confirmed: dict[str, str] = {}
@@ -68,7 +80,11 @@ class TeardownRecord(Struct):
             self.incomplete[name] = ended.incomplete
 
 
-# Start a teardown and record its outcome
+def driver_options(document: DesiredUnit, observed: ObservedUnit | None, *, allow_incomplete: bool) -> TeardownOrder:
+    """Return the options and the recorded progress that a driver's teardown receives."""
+    wait = observed.teardown if observed else None
+    progress = wait.progress if wait else None
+    return TeardownOrder(progress, confirm_removed=bool(_confirmed_by(document)), allow_incomplete=allow_incomplete)
 
 
 def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | None) -> Checkpoint:
@@ -79,8 +95,8 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
     match outcome:
         case Removed():
             observed = ObservedUnit(document.unit, receipt)
-            # `readiness` lists the obstacles to a complete teardown that the driver reported in advance.
-            reasons = (*document.readiness, outcome.incomplete)
+            obstacles_known_in_advance = document.readiness
+            reasons = (*obstacles_known_in_advance, outcome.incomplete)
             incomplete = "; ".join(reason for reason in reasons if reason)
             confirmed = outcome.confirmed or _confirmed_by(document)
             return Checkpoint(observed, work=Work.TEARDOWN, removed=True, incomplete=incomplete, confirmed=confirmed)
@@ -92,6 +108,16 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
             return condition_checkpoint(facts, document, outcome, recorded, ended.ended_at, Work.TEARDOWN)
         case _:
             raise AssertionError(f"unexpected teardown outcome: {outcome!r}")
+
+
+def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -> Checkpoint:
+    """Build the checkpoint of a teardown that failed before its destructive step.
+
+    The failure is not recorded as a condition, which would make the unit run again if it is restored. It would also
+    replace the condition of the unit's last execution.
+    """
+    observed = without_teardown_condition(recorded or ObservedUnit(document.unit))
+    return Checkpoint(observed, effects=False, work=Work.TEARDOWN)
 
 
 def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
@@ -115,13 +141,6 @@ def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | No
     return replace(ended, outcome=replace(outcome, category=FailureCategory.START))
 
 
-def driver_options(document: DesiredUnit, observed: ObservedUnit | None, *, allow_incomplete: bool) -> TeardownOrder:
-    """Return the options and the recorded progress that a driver's teardown receives."""
-    wait = observed.teardown if observed else None
-    progress = wait.progress if wait else None
-    return TeardownOrder(progress, confirm_removed=bool(_confirmed_by(document)), allow_incomplete=allow_incomplete)
-
-
 def with_source_fix(unit: UnitIdentity, error: NylError) -> NylError:
     """Return `error`, with the advice to pass --source if the commit that a teardown needs is missing."""
     diagnostic = error.diagnostic
@@ -134,16 +153,6 @@ def with_source_fix(unit: UnitIdentity, error: NylError) -> NylError:
         IF_REWRITTEN,
     )
     return NylError(diagnostic.code, diagnostic.message, fix, environment=unit.environment, unit=unit.name)
-
-
-def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -> Checkpoint:
-    """Build the checkpoint of a teardown that failed before its destructive step.
-
-    The failure is not recorded as a condition, which would make the unit run again if it is restored. It would also
-    replace the condition of the unit's last execution.
-    """
-    observed = without_teardown_condition(recorded or ObservedUnit(document.unit))
-    return Checkpoint(observed, effects=False, work=Work.TEARDOWN)
 
 
 def remaining_resources(document: DesiredUnit, observed: ObservedUnit | None) -> dict[str, Data | str | list[str]]:

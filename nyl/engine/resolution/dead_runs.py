@@ -1,17 +1,15 @@
-"""Find the results that dead runs left behind, and hand them to the next run.
+"""Find the results that dead runs left behind, and load them into the next run's ledger.
 
 Suppose that a run is killed after it has deployed `db`. The receipt is on its run ref, but not in the state, so the
-next run must import it or would deploy `db` again.
+next run must import it or would deploy `db` again. `load_ledger` does that in three steps:
 
-The module has three parts:
+1. `importable_runs` selects the dead runs. Each is a `RunRef`, with the run's `record`, and by unit, its start records
+   (`desired`) and its results (`checkpoints`).
+2. `take_over` puts their results into `ledger.takeover`, where they wait.
+3. `import_without_keys` imports those that need no execution key. The resolver imports each of the others with
+   `ledger.import_result`, once it knows the unit's key.
 
-1. `load_ledger` creates the next run's *ledger*: the state that it read, with newer results on top. The results of dead
-   runs wait in `ledger.takeover` until `ledger.settle` imports them, which is unrelated to a settled environment.
-2. The functions from `importable_runs` to `imported_state` only find out whether there is something to import.
-3. `restore_saved_runs` and `restore_run` handle an outage. A run that cannot reach the remote writes a copy of its run
-   ref, a *saved run*, to the clone and to a file. They push such a copy to the run ref, so that it can be imported.
-
-A `RunRef` has a run's `record`, and by unit, its start records (`desired`) and its results (`checkpoints`).
+`interrupted_reconciles` and `imported_state` serve commands that only need to know whether such runs exist.
 """
 
 from collections.abc import Callable, Mapping
@@ -80,7 +78,7 @@ def load_ledger(
         superseded_units[run] = frozenset(map(renaming.name, _units_with_newer_result(store, snapshot, ref)))
     renamed_runs = {run: renaming.run(ref) for run, ref in runs.items()}
     ledger.takeover = take_over(ledger.snapshot, renamed_runs, breaks, superseded_units, now)
-    settle_without_keys(ledger, units)
+    import_without_keys(ledger, units)
     return ledger
 
 
@@ -121,10 +119,10 @@ def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: Ru
     return frozenset(units & store.results_since(snapshot, ref.record.read_observed, [ref]))
 
 
-def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> None:
+def import_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> None:
     """Import the results of dead runs that will not be compared with a current execution key."""
     takeover = ledger.takeover
-    # The result of a teardown or an interrupted execution needs no key.
+    # A teardown or an interrupted execution, for example, needs no key.
     for name in takeover.importable_without_key:
         ledger.import_result(name, key=None)
     # The other results need a key. There will be none if the unit is not among `units`, or has changed its kind.
@@ -192,7 +190,6 @@ def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"
     """
     snapshot = store.read()
     availability = assess_lease(snapshot.lease, snapshot.runs, now)
-    # `importable` is false while a run may still be alive.
     awaits_import = not availability.free and availability.importable
     if not awaits_import:
         return snapshot

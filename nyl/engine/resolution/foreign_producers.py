@@ -1,4 +1,17 @@
-"""Look up a producer in another environment."""
+"""Look up a producer in another environment, even if it was renamed, moved or removed after the consumer's commit.
+
+Suppose that `prod/app` reads an output of `shared/net`. `prod` may deploy an older commit than `shared`, so its names
+may be outdated. Calling `ForeignProducers` with that address returns the receipt of `net`, or why `app` must wait:
+
+1. `_present_environment_name` finds the name that `shared` has today.
+2. `_find_in_state` finds the name under which that environment's state stores `net`.
+3. If there is no such record, `_follow_move` looks in the environment that `net` was moved to. Failing that,
+   `_was_removed` distinguishes a removed unit from one that is not deployed yet.
+4. `_read_receipt` returns the record's receipt, if it may be read.
+
+An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed. Before a promotion,
+`lasting_obstacle` looks for such producers. See docs/guide/outputs.md.
+"""
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -192,7 +205,7 @@ class ForeignProducers(Struct, dict=True):
             found = self.moved(former)
             if found is None:
                 return None
-            _, producer = found
+            _address, producer = found
             return producer
         return None
 
@@ -243,7 +256,7 @@ class ForeignProducers(Struct, dict=True):
     def _with_fix_if_leaving(self, producer: Unavailable, address: UnitAddress, document: DesiredUnit) -> Unavailable:
         """Add a fix if the producer was removed or is to be torn down, because waiting for it does not help then."""
         has_left = self._has_left(document)
-        if has_left or is_permitted(document):
+        if has_left or is_permitted(document):  # its teardown was requested or has started
             fix = _fix_for_leaving_producer(address, document, has_left=has_left)
             return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
         return producer

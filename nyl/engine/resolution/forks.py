@@ -6,14 +6,14 @@ changed that migration. Any other unit runs as the source commit declares it.
 
 `Forks` answers such questions. It first relates the source commit to the *recorded* commit, which the state refers to:
 
-* CONTAINS: the source commit is or descends from the recorded commit, as in an ordinary deployment.
-* OLDER: it is an ancestor, as in a rollback.
-* DIVERGED: each commit has its own *side* of the history since their merge base, as with a hotfix. Only the changes on
-  the source's side count as intended.
-* UNKNOWN: the history is unavailable.
+| `Relation` | The source commit | Example |
+| --- | --- | --- |
+| CONTAINS | Is the recorded commit, or descends from it | An ordinary deployment |
+| OLDER | Is an ancestor of it | A rollback |
+| DIVERGED | Has its own *side* of the history since their merge base | A hotfix |
+| UNKNOWN | Cannot be compared, because the history is unavailable | After a force push |
 
-The rest of the module builds one warning. Suppose that a hotfix was deployed with --source (an *override*), and that
-`main` replaces it without having merged it. `override_loss_warnings` lists the units that lose the hotfix.
+If they have diverged, only the changes on the source's side count as intended.
 """
 
 from contextlib import suppress
@@ -51,10 +51,7 @@ class _Fork(Struct, frozen=True):
 
 
 class Forks:
-    """Compares a run's source commit with recorded commits. A shallow clone fetches commits as needed.
-
-    The `ledger`, the run's view of nyl's state, supplies the former names of renamed units and environments.
-    """
+    """Compares a run's source commit with recorded commits. A shallow clone fetches commits as needed."""
 
     def __init__(self, workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, ledger: Ledger) -> None:
         source = prepared.source
@@ -63,8 +60,8 @@ class Forks:
         self._store = store
         self._ledger = ledger
         self._source_commit = source.commit
-        # --worktree deploys a "worktree snapshot", a commit without parents. Its history is that of its "base", the
-        # commit that was checked out. That is None in a repository without commits.
+        # --worktree deploys a *snapshot*, a commit without parents. Its history is that of its `base`, the commit that
+        # was checked out, which is None in a repository without commits.
         self._tip_for_history = source.snapshot.base if source.snapshot else source.commit
         self._versions = UnitVersions(workspace, prepared.name, environment_names(ledger.snapshot.record))
         self._fork = cache(self._find_fork)

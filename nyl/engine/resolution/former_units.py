@@ -8,8 +8,7 @@ the receipt from the state's history. A moved unit is skipped instead, and its c
 nyl cannot tell a one-off script from a script that deploys something. If version 2 replaced the script with a *newer
 unit*, a rollback that skips the script leaves version 2 live. `skipped_scripts` therefore reports each such script.
 
-Both functions use the run's *ledger*, the state that the run read with its own changes on top. `Forks` compares the
-source commit's Git history with that of another commit, such as the commit that removed a unit.
+`Forks` compares the source commit's history with that of another commit, such as the one that removed a unit.
 """
 
 from collections.abc import Collection, Iterator, Mapping

@@ -1,4 +1,9 @@
-"""Warn about the units that lose a hotfix."""
+"""Warn if the source commit takes back changes that were deployed with --source.
+
+Suppose that a hotfix of `db` was deployed with --source, and that `main` replaces it without having merged it.
+`override_loss_warnings` lists `db` as a unit that goes back. A commit that was deployed with --source is an *override*:
+either such a hotfix, or a rollback.
+"""
 
 from collections.abc import Collection
 from functools import cache
@@ -15,22 +20,6 @@ from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.renaming import former_names
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
-
-
-def hotfix_loss_warnings(
-    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
-) -> tuple[Diagnostic, ...]:
-    """Return the warning of `override_loss_warnings`, unless the deployed override is a rollback rather than a hotfix.
-
-    Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
-    """
-    # A rollback to commit A records a pause whose `restored_commit` and `current_commit` are both A. A later hotfix
-    # becomes the `current_commit`. After a deployment of only some units, that field is None.
-    pause = snapshot.pause
-    is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
-    if is_at_rollback:
-        return ()
-    return override_loss_warnings(workspace, prepared, store, snapshot)
 
 
 def override_loss_warnings(
@@ -56,13 +45,29 @@ def override_loss_warnings(
         desired = snapshot.desired.get(unit)
         if desired is None:
             continue
-        description = _going_back(prepared, desired, record.ownership)
+        description = _describe_loss(prepared, desired, record.ownership)
         # If the source contains the commit that last deployed this unit, the unit has no hotfix to lose.
         if description and not is_merged(desired.source_commit):
             affected_units.append(description)
     if not affected_units:
         return ()
     return (_override_warning(prepared, record.source_commit, affected_units),)
+
+
+def hotfix_loss_warnings(
+    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
+) -> tuple[Diagnostic, ...]:
+    """Return the warning of `override_loss_warnings`, unless the deployed override is a rollback rather than a hotfix.
+
+    Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
+    """
+    # A rollback to commit A records a pause whose `restored_commit` and `current_commit` are both A. A later hotfix
+    # becomes the `current_commit`. After a deployment of only some units, that field is None.
+    pause = snapshot.pause
+    is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
+    if is_at_rollback:
+        return ()
+    return override_loss_warnings(workspace, prepared, store, snapshot)
 
 
 def _override_warning(prepared: PreparedEnvironment, override: str, units: list[str]) -> Diagnostic:
@@ -85,7 +90,7 @@ def _override_warning(prepared: PreparedEnvironment, override: str, units: list[
     )
 
 
-def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_units: Collection[str]) -> str | None:
+def _describe_loss(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_units: Collection[str]) -> str | None:
     """Return a unit's entry in the warning, such as "db (leaves)", or None if the source at most renames it."""
     name = desired.unit.name
     if name in prepared.units:

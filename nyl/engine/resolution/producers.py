@@ -1,20 +1,15 @@
-"""Read a producer's outputs and artifacts, also in another environment, or explain why its consumer must wait.
+"""Decide whether a consumer may read its producer's receipt, or explain why it must wait.
 
-Suppose that `prod/app` reads an output of `shared/net`. `ForeignProducers` finds the record of `net` in the state of
-`shared`, and returns its receipt or why `app` must wait. `prod` may deploy an older commit than `shared`, so the unit
-or its environment may since have been renamed, moved or removed. The lookup has these steps:
+Suppose that `app` reads an output of `net`. Looking up `net` gives a `ProducerReceipt`, whose `value` returns the
+output, or an `Unavailable` with the reason that `app` is blocked:
 
-1. `_present_environment_name` finds the name that `shared` has today.
-2. `_find_in_state` finds the name under which that environment's state stores `net`.
-3. If there is no such record, `_follow_move` looks in the environment that `net` was moved to. Failing that,
-   `_was_removed` distinguishes a removed unit from one that is not deployed yet.
-4. `recorded_producer_receipt` decides whether the record's receipt may be read.
+| `net` is in | Looked up by | With |
+| --- | --- | --- |
+| The environment of `app` | `resolver.py` | `unreadable_producer`, if its status makes it unavailable |
+| Another environment | `foreign_producers.py` | `recorded_producer_receipt`, which sees only that environment's state |
 
-An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed. Before a promotion,
-`lasting_obstacle` looks for such producers. See docs/guide/outputs.md.
-
-`Resolver` looks up the producers in the consumer's own environment. In any environment, `require_attestations` then
-withholds a receipt until the tests that the consumer requires have passed.
+In both cases, `require_attestations` then withholds the receipt until the tests that `app` requires have passed. See
+docs/guide/outputs.md.
 """
 
 from collections.abc import Callable, Mapping
@@ -99,8 +94,7 @@ class ProducerReceipt(Struct, frozen=True):
 class Unavailable(Struct, frozen=True):
     """The reason that a producer's outputs cannot be read.
 
-    The flags describe a producer in another environment, and at most one is true. `reason` and `fix` may be a
-    `Sentence` or `Clauses`, which are strings that keep their parts so that reports can reword them.
+    The flags describe a producer in another environment, and at most one is true.
     """
 
     reason: str

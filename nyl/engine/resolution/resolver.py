@@ -17,9 +17,8 @@ readable passes through four steps:
 4. `_apply_run_rules` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated
    test. It makes the unit wait if the execution needs an approval.
 
-The records come from the *ledger*: the state that the run read, with the run's own results on top. Resolving a unit
-also changes the ledger. It notes the unit's dependencies, clears a failure whose change was reverted, and imports the
-unit's result from a dead run with `ledger.settle`. That call takes the unit's key to detect an outdated result.
+Resolving a unit changes the ledger. It notes the unit's dependencies, clears a failure whose change was reverted, and
+imports the unit's result from a dead run, unless the unit's key shows that the result is outdated.
 
 nyl also finds producers in a unit's files. A *derived* one is required by directory, as with a Terragrunt `dependency`
 block. A *followed* one has resources that the unit reads, as with `terraform_remote_state`. A followed producer is also
@@ -180,7 +179,7 @@ class _Evaluation(Struct, frozen=True):
     spec: Mapping[str, Any] | None = None
     inputs: InputRecord | None = None
     provenance: Mapping[str, Provenance] = {}
-    readiness: tuple[str, ...] = ()
+    teardown_obstacles: tuple[str, ...] = ()
     references: Mapping[str, Any] = {}
 
 
@@ -727,7 +726,7 @@ class Resolver:
             evaluation.spec,
             evaluation.inputs,
             evaluation.provenance,
-            evaluation.readiness,
+            evaluation.teardown_obstacles,
             producers=producers,
             references=evaluation.references,
         )

@@ -1,4 +1,15 @@
-"""Push a saved run to its run ref."""
+"""Push the results that a run could only save locally, so that the next run imports them.
+
+Suppose that a run deploys `db`, and then cannot reach the remote. It writes a copy of its run ref, a *saved run*, to
+the clone and to a file. `restore_saved_runs` later pushes the copies in the clone, and `restore_run` one from a file.
+
+| The remote's run ref | `_prepare_push` pushes |
+| --- | --- |
+| Is not imported yet | That ref with the saved results that it lacks (`_merged_with_remote`) |
+| Was already imported, which made `db` uncertain | Only the results that the state still needs (`_late_results`) |
+
+A `RunRef` has a run's `record`, and by unit, its start records (`desired`) and its results (`checkpoints`).
+"""
 
 from collections.abc import Collection
 from typing import TYPE_CHECKING

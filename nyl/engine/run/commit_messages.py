@@ -1,4 +1,9 @@
-"""Build the message of a run's transition commit."""
+"""Build the three parts of a transition commit's message. See docs/reference/state-format.md.
+
+headline   nyl: reconcile dev (1 executed)
+summary    {"units": {"db": {"result": "executed", "executionKey": ...}}, "recovered": [], "imported": []}
+trailers   the operation, the run's ID, the source commit and others, one per line
+"""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -36,7 +41,7 @@ def headline(operation: str, environment: str, units: Sequence[UnitReport]) -> s
     """Format a headline such as `nyl: reconcile dev (1 executed)`. Current units are not counted."""
     counts = Counter(report.verdict for report in units)
     totals = [f"{counts[result]} {result}" for result in Result if result is not Result.CURRENT and counts[result]]
-    return _format_headline(operation, environment, ", ".join(totals))
+    return format_headline(operation, environment, ", ".join(totals))
 
 
 def summary(
@@ -70,7 +75,7 @@ def unit_entry(unit: UnitReport) -> dict[str, object]:
 
 
 def trailers(run: RunDescription) -> dict[str, str]:
-    """Return a run's commit trailers, in order. For a state operation, use `trailers_of`.
+    """Return a run's commit trailers, in order.
 
     After the source commit, the store inserts the Nyl-Read-* trailers: the state commits that the run started from.
     """
@@ -85,7 +90,8 @@ def trailers(run: RunDescription) -> dict[str, str]:
     }
 
 
-def _format_headline(operation: str, environment: str, counts: str) -> str:
+def format_headline(operation: str, environment: str, counts: str) -> str:
+    """Format a headline with `counts`, such as "1 held", in parentheses."""
     if not counts:
         return f"nyl: {operation} {environment}"
     return f"nyl: {operation} {environment} ({counts})"

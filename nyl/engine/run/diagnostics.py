@@ -18,7 +18,6 @@ the reviewed plan. `report_diagnostics` therefore takes three steps:
 
     prepared       the environment and its units, as the source commit declares them
     resolutions    the status of each declared unit
-    ledger         the state that the run read (`snapshot`), with the run's changes on top
     shown          the report's rows, one for each unit
     only           the units selected with --unit, or None
     limits         the options that restricted the run's work, such as --plan, --shown and --unit

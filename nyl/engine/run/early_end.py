@@ -1,4 +1,14 @@
-"""End a run without a transition commit."""
+"""End a run without a transition commit, and tell the user where its results are.
+
+Suppose that a run deploys `db` and is then cancelled. `end_early` releases the lease, and `EarlyEnd.diagnostics`
+reports the cause with the next step:
+
+| The result of `db` is | Next step |
+| --- | --- |
+| On the run ref | The next run imports it |
+| Saved in a file or printed, because the push failed | `nyl recover` imports it |
+| Not saved at all | The next run marks `db` as uncertain |
+"""
 
 import shlex
 from collections.abc import Iterable
@@ -15,6 +25,16 @@ from nyl.state.leasing.session import Session
 
 _SELF_EXPLANATORY = frozenset({Code.RUN_CANCELLED, Code.LEASE_LOST})
 """Errors whose messages already explain what happened to the results."""
+
+
+def end_early(session: Session, environment: str, run_ref: str, outcome: RunOutcome) -> "EarlyEnd":
+    """Save the results on the run ref for the next run, and release the lease without a transition."""
+    release_error: NylError | None = None
+    try:
+        session.cancel()
+    except NylError as error:
+        release_error = error
+    return EarlyEnd(environment, run_ref, outcome, session.unrecorded, release_error, session.saved)
 
 
 class EarlyEnd(Struct, frozen=True):
@@ -104,16 +124,6 @@ class EarlyEnd(Struct, frozen=True):
             return diagnostic
         kept = f"The units' results are kept on {self.run_ref} for the next run to import."
         return replace(diagnostic, message=f"{diagnostic.message.rstrip()} {kept}")
-
-
-def end_early(session: Session, environment: str, run_ref: str, outcome: RunOutcome) -> EarlyEnd:
-    """Save the results on the run ref for the next run, and release the lease without a transition."""
-    release_error: NylError | None = None
-    try:
-        session.cancel()
-    except NylError as error:
-        release_error = error
-    return EarlyEnd(environment, run_ref, outcome, session.unrecorded, release_error, session.saved)
 
 
 def cancelled_before_start_error(environment: str) -> NylError:

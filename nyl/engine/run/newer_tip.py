@@ -271,8 +271,7 @@ class NewerTip:
     def _compare_with_receipt(self, name: str, later: OwnInputs | None) -> Execution:
         """Compare a unit's receipt with the source commit and with a later commit.
 
-        `later` is None if that commit is invalid or does not declare the environment. It need not be the tip, despite
-        the field `unchanged_at_tip`.
+        `later` is None if that commit is invalid or does not declare the environment.
         """
         return Execution(
             self._own.prepared.kinds[name],

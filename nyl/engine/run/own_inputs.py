@@ -5,7 +5,7 @@ already show whether someone has edited it. `own_inputs` creates an evaluator, `
 
 * `digest` hashes a unit's own inputs, so that two commits can be compared.
 * `review` compares them with a reviewed plan.
-* `is_deployed` compares them with the unit's receipt, which it finds in the *ledger*, the run's copy of nyl's state.
+* `is_deployed` compares them with the unit's receipt.
 
 Most units' own inputs are just their spec and files. Some also have a *fingerprint*, a hash of further inputs that may
 depend on the producers' values. It comes from the output of the command in `spec.fingerprint`, or from a driver that

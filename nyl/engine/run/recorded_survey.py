@@ -71,8 +71,8 @@ class _RecordedUnits(Struct):
             return None
         # `assume_unchanged` does not compare `dependsOn`, whose producers' keys may have changed. Use the present one.
         completed = {**document.resolved_spec, "dependsOn": resolved_spec.get("dependsOn", [])}
-        # `readiness` lists the unmet requirements for a teardown, as the driver last reported them.
-        return Completion(completed, document.inputs.fingerprint, document.readiness)
+        teardown_obstacles = document.readiness
+        return Completion(completed, document.inputs.fingerprint, teardown_obstacles)
 
     def assume_unchanged(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> DesiredUnit | None:
         """If a unit's known inputs equal those of its latest document, add it to `assumed` and return the document.

@@ -1,8 +1,13 @@
-"""The run of one environment, shared by `nyl reconcile` and `nyl teardown`. Start reading at `Run.report`.
+"""Run one environment under its lease, for `nyl reconcile` and `nyl teardown`.
 
-A run ends in one of two ways. Normally, it writes a transition commit. If it is cancelled or cannot write, it *ends
-early*: its results stay on its run ref for the next run to import, and `EarlyEnd` explains that to the user. Either
-way, it returns the environment's *section* of the command's report.
+Suppose that a commit changes `db` and removes `cache`. `Run.report` takes the lease, executes `db`, tears `cache` down,
+and returns the environment's section of the command's report. The run ends in one of three ways:
+
+| Case | The results are | Method |
+| --- | --- | --- |
+| Normally | In a transition commit | `_commit` |
+| It is cancelled, or cannot write | On its run ref, for the next run to import | `_finish_without_transition` |
+| It has no work, and takes no lease | Unchanged | `_report_if_unchanged` |
 """
 
 from abc import ABC, abstractmethod
@@ -165,8 +170,7 @@ class Run(ABC):
         if not transition.empty:
             return None
         # Deleting the refs of dead runs needs the lease too.
-        has_dead_run_refs = conclusion.consumption != Consumption()
-        if has_dead_run_refs:
+        if conclusion.consumption != Consumption():
             return None
         # A cancelled run must not report success.
         if self._outcome.cancelled:

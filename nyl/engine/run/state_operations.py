@@ -1,4 +1,9 @@
-"""Change the state without running a unit."""
+"""Run a *state operation*: a command that edits an environment's state without running a unit.
+
+Suppose that `nyl attest` records a test result. It passes `operate` a function that returns a `StateChange` for the
+current state. `operate` takes the lease and calls the function, again if another writer comes first. It then adds the
+commit message with `transition_of`, writes the change, and returns the `Report` from `report_of`.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
@@ -16,7 +21,7 @@ from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.runners import runner_name
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.next_steps import continuing_command, started_rollback
-from nyl.engine.run.commit_messages import _format_headline
+from nyl.engine.run.commit_messages import format_headline
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.git.config import Identity
 from nyl.state.model import commit_message
@@ -123,8 +128,7 @@ def _without_outdated_settled_mark(snapshot: StateSnapshot, change: StateChange)
     if record is None or record.settled is None:
         return change
     # Unlike `record.settled`, `snapshot.settled` is None if the mark is outdated.
-    is_mark_valid = snapshot.settled is not None
-    if is_mark_valid:
+    if snapshot.settled is not None:
         return change
     return replace(change, transition=replace(transition, environment=replace(record, settled=None)))
 
@@ -166,7 +170,7 @@ def _written_commits(landed: Landed) -> dict[str, str]:
 def transition_of(workspace: Workspace, operation: StateOperation, change: StateChange, actor: Actor) -> Transition:
     """Return a change's transition with its headline and trailers."""
     command_name = operation.name.replace("state-", "state ", 1)
-    subject = _format_headline(command_name, operation.environment, change.count)
+    subject = format_headline(command_name, operation.environment, change.count)
     all_trailers = {**trailers_of(workspace, operation, actor), **change.transition.trailers}
     return replace(change.transition, headline=subject, trailers=all_trailers)
 

@@ -13,9 +13,9 @@ from nyl.engine.removal.leaving import (
     is_outside,
     keeps_only_receipt,
     keeps_resources,
+    mark_leaving_units,
     may_be_recreated,
     recorded_before,
-    settle_units,
     with_request,
 )
 from nyl.engine.removal.teardown_results import as_recorded, driver_options, remaining_resources, teardown_checkpoint
@@ -110,7 +110,7 @@ def ledger_of(*documents, **fields):
 )
 def test_a_leaving_unit_records_the_unit_that_shares_its_resources(similar, successor):
     ledger = ledger_of(REMOVABLE, look_alikes={"db": similar})
-    settle_units(ledger, {}, KINDS, deletes=True)
+    mark_leaving_units(ledger, {}, KINDS, deletes=True)
     assert ledger.desired["db"].deletion.successor == successor
 
 
@@ -124,13 +124,13 @@ def test_a_leaving_unit_records_the_unit_that_shares_its_resources(similar, succ
     },
 )
 def test_a_run_that_deletes_nothing_still_lets_units_return(document, owned, deletes, changed):
-    settlement = settle_units(ledger_of(document), owned, KINDS, deletes=deletes)
+    settlement = mark_leaving_units(ledger_of(document), owned, KINDS, deletes=deletes)
     assert (bool(settlement.moves), settlement.updated) == (changed, set())
 
 
 def test_a_leaving_unit_without_an_incarnation_is_dropped():
     ledger = ledger_of(without_incarnation(ACTIVE), with_spec(desired("web"), teardown=["./down.sh"]))
-    settlement = settle_units(ledger, {}, KINDS, deletes=True)
+    settlement = mark_leaving_units(ledger, {}, KINDS, deletes=True)
     assert (ledger.dropped, settlement.having(LifecycleChange.LEFT)) == ({"db"}, ("web",))
     assert recorded_before(ledger, settlement) == ledger.snapshot.desired
 
@@ -145,7 +145,7 @@ def test_a_leaving_unit_without_an_incarnation_is_dropped():
 )
 def test_only_a_leaving_unit_takes_a_newer_deletion_policy(document, owned, policy):
     ledger = ledger_of(document)
-    settle_units(ledger, owned, RecordedKinds(lambda _: COMMAND, {"uid-db": DeletionPolicy.RETAIN}), deletes=True)
+    mark_leaving_units(ledger, owned, RecordedKinds(lambda _: COMMAND, {"uid-db": DeletionPolicy.RETAIN}), deletes=True)
     assert ledger.desired_of("db").resolved_spec.get("deletionPolicy") == policy
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.prepare.sources import Source
-from nyl.engine.resolution.hotfix_warnings import _going_back
+from nyl.engine.resolution.hotfix_warnings import _describe_loss
 from nyl.state.model.documents import InputFile, InputRecord
 from tests.engine.builders import S, desired, unit
 from tests.engine.promotion.records import promoted
@@ -67,4 +67,4 @@ EDITED_FILES = InputRecord((InputFile("db.sh", "digest"),))
     },
 )
 def test_a_rename_alone_loses_nothing(declared, document, recorded, expected):
-    assert _going_back(prepared(Source(S), declared), document, recorded) == expected
+    assert _describe_loss(prepared(Source(S), declared), document, recorded) == expected

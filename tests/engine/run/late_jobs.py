@@ -67,7 +67,7 @@ class Branch:
         facts = RunFacts("dev", RUN, S, S, DESIRED)
         lifecycle = estate.lifecycle(facts, Permissions(), None, deletes=True)
         ledger = estate.ledger()
-        lifecycle.settle(ledger)
+        lifecycle.mark_leaving(ledger)
         ledger.renames.update(self.renames)
         resolver = Resolver(estate.units, estate.order, estate.inputs, estate.foreign, ledger, self.rules)
         return check_tip(self.invocation, self.own, resolver, lifecycle, self.slots, only)

@@ -1,0 +1,218 @@
+"""Find the unreadable files that may hide a unit which seems to be deleted, deselected or disabled.
+
+Suppose that a commit encrypts `db.yaml`. nyl no longer finds `db`, but must not tear it down. `HidingFiles.find` yields
+each `Unreadable` file that may still declare the unit, or a *group*: an EnvironmentGroup that selects or enables it.
+
+| The file is | Because it is | Found with |
+| --- | --- | --- |
+| *Skipped* | Invalid, so that nyl ignored it | `project.unreadable` |
+| *Encoded* | Encrypted or filtered by Git, and changed enough to hold the unit | `CommitFiles.encoded_since` |
+| | Filtered, and its decoded text mentions the unit | `CommitFiles.filtered_declarations` |
+| A *link* | A symlink or a submodule | `CommitFiles.links` |
+
+The unit's `Lineage` says where to look. If commit A declares `db` and its child B deletes it, `newest` is
+`{A: declaration}` and `removals` is `[(A, B)]`. The unit's *recorded commit* is the one that last changed it in the
+state. A parameter `before` has the files of an earlier commit.
+"""
+
+import posixpath
+from collections.abc import Callable, Iterator
+from functools import cache
+
+from nyl.engine.prepare.declaration_checks import CommitFiles, documents_behind
+from nyl.engine.prepare.declaration_history import DeclarationHistory
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.lineage import Declaration, Lineage
+from nyl.project.loading.resource_files import SUFFIXES
+from nyl.project.resources import Environment
+from nyl.project.unreadable import Unreadable, UnreadableCause
+from nyl.state.model.documents import DesiredUnit, UnitIdentity
+
+_GROUP = "EnvironmentGroup"
+
+
+class HidingFiles:
+    """Searches the files of `commit`. `deployed` is the source commit of the environment's last reconcile."""
+
+    def __init__(
+        self,
+        workspace: Workspace,
+        environment: Environment,
+        history: DeclarationHistory,
+        files_at: Callable[[str], CommitFiles],
+        commit: str,
+        deployed: str | None,
+    ) -> None:
+        self._environment = environment
+        self._history = history
+        self._files_at = files_at
+        self._commit = commit
+        self._deployed = deployed
+        self._files = files_at(commit)
+        self._documents_behind = cache(lambda link: documents_behind(link, self._files.project, workspace.root))
+
+    def find(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
+        """Yield the unreadable files that may explain why a unit seems to be deleted, deselected or disabled."""
+        declaration = lineage.newest.get(self._commit)
+        if declaration is None:  # the commit seems to have deleted the unit
+            yield from self._unreadable_declarations(document, lineage)
+            yield from self._unreadable_groups(document)
+        elif not declaration.selected:  # the environment's selector does not match its labels
+            yield from self._unreadable_former_file(document, declaration)
+            yield from self._unreadable_groups(document)
+        else:  # it is selected, but may be disabled
+            yield from self._skipped_groups()
+            # The values of a group can only enable a unit through a template.
+            if declaration.templated:
+                yield from self._unreadable_groups(document)
+
+    def _unreadable_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
+        """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
+        unit = document.unit
+        # `foreign=True` includes the documents of other API groups, whose driver may be missing.
+        for skipped in self._files.project.unreadable(foreign=True):
+            if self._may_declare(skipped, unit):
+                yield skipped
+        if lineage.newest:
+            yield from self._last_files_and_destinations(unit, lineage)
+        else:
+            yield from self._possible_files_without_history(document)
+        yield from self._files.filtered_declarations(unit.kind, unit.name)
+
+    def _last_files_and_destinations(self, unit: UnitIdentity, lineage: Lineage) -> Iterator[Unreadable]:
+        """Yield the unreadable files that last declared a unit, and those that its declaration may have moved into."""
+        for commit, declaration in lineage.newest.items():
+            yield from self._if_unreadable(declaration.file, before=self._files_at(commit))
+        for declaring_commit, removing_commit in lineage.removals:
+            last = lineage.newest[declaring_commit]
+            before = self._files_at(declaring_commit)
+            yield from self._encoded_destinations(unit, last, before, after=self._files_at(removing_commit))
+            yield from self._linked_destinations(unit, last, before)
+
+    def _possible_files_without_history(self, document: DesiredUnit) -> Iterator[Unreadable]:
+        """Yield the files that may declare a unit which the history lacks, as after a rollback or a force push."""
+        unit = document.unit
+        recorded_commit = document.source_commit
+        declaration = self._recorded_declaration(document)
+        if declaration is None:
+            # Nothing shows where the unit was declared, so any file that nyl cannot read may hold it.
+            yield from self._files.encoded_since(None, unit.kind, unit.name)
+            for link in self._files.links:
+                declares = self._link_declares(link, unit)
+                if declares or declares is None:
+                    yield link
+            return
+        # Treat the recorded commit as the last declaration, and this commit as its removal. In a rollback, however,
+        # this commit is the older one, so the declaration cannot have moved into its files.
+        is_rollback = self._history.merge_base(recorded_commit, self._commit) == self._commit
+        removals = () if is_rollback else ((recorded_commit, self._commit),)
+        yield from self._last_files_and_destinations(unit, Lineage({recorded_commit: declaration}, removals))
+
+    def _encoded_destinations(
+        self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
+    ) -> Iterator[Unreadable]:
+        """Yield the encoded files that may hold a declaration which disappeared between two commits."""
+        # For example, one commit deletes `db.yaml` and adds an encrypted `units.yaml`. The search starts only if such a
+        # file appeared or grew between these commits. Otherwise each new secret would stop a teardown.
+        if any(after.encoded_since(before, unit.kind, last.name)):
+            # Later commits may have renamed, decoded or deleted those files.
+            yield from self._files.encoded_since(before, unit.kind, last.name)
+
+        # A file that was deleted in one commit may return, encrypted and under the same name, in a later one.
+        files_with_same_name = self._files.namesakes(last.file)  # encoded files, in any directory
+        if not files_with_same_name:
+            return
+        if self._deployed is None or not self._history.has_commit(self._deployed):
+            return
+        for encoded in self._files.encoded_since(self._files_at(self._deployed), unit.kind, last.name):
+            if encoded.location.file in files_with_same_name:
+                yield encoded
+
+    def _linked_destinations(self, unit: UnitIdentity, last: Declaration, before: CommitFiles) -> Iterator[Unreadable]:
+        """Yield the links that a declaration may have moved behind since `before`."""
+        for link in self._files.links:
+            declares = self._link_declares(link, unit)
+            if declares is None:  # the link's content is unavailable
+                is_possible = self._may_replace_file(link, last.file, before)
+            else:
+                is_possible = declares and self._may_have_changed(link, before)
+            if is_possible:
+                yield link
+
+    def _may_replace_file(self, link: Unreadable, file: str, before: CommitFiles) -> bool:
+        """Return whether a link whose content is unavailable may have taken the place of a file or its directory."""
+        path = link.location.file
+        # An old submodule that CI does not check out would otherwise stop every teardown.
+        if path in before.listing:
+            return False
+        is_directory_gone = not any(self._files.listing.under(posixpath.dirname(file)))
+        return path.endswith(SUFFIXES) or is_directory_gone
+
+    def _may_have_changed(self, link: Unreadable, before: CommitFiles) -> bool:
+        """Return whether the content behind a link may differ from that in `before`."""
+        # A submodule's entry names its commit, but a symlink's only names a path.
+        if link.cause is UnreadableCause.SYMLINK:
+            return True
+        path = link.location.file
+        return before.listing.find(path) != self._files.listing[path]
+
+    def _link_declares(self, link: Unreadable, unit: UnitIdentity) -> bool | None:
+        """Return whether a document behind a link may declare the unit, or None if the content is unavailable."""
+        documents = self._documents_behind(link)
+        if documents is None:
+            return None
+        return any(self._may_declare(document, unit) for document in documents)
+
+    def _unreadable_former_file(self, document: DesiredUnit, deselected: Declaration) -> Iterator[Unreadable]:
+        """Yield the file that declared a deselected unit in its recorded commit, if that file is now unreadable."""
+        recorded = self._recorded_declaration(document)
+        if recorded is None or recorded.file == deselected.file:
+            return
+        # The deselected document may be another environment's new unit, while this one is still in its old file.
+        yield from self._if_unreadable(recorded.file, before=self._files_at(document.source_commit))
+
+    def _skipped_groups(self) -> Iterator[Unreadable]:
+        for skipped in self._files.project.unreadable():
+            if _GROUP in skipped.kinds:
+                yield skipped
+
+    def _unreadable_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
+        """Yield the unreadable files that may declare a group of the deployed commit or of the recorded commit."""
+        for commit in dict.fromkeys((self._deployed, document.source_commit)):
+            if commit is not None and self._history.has_commit(commit):
+                yield from self._groups_unreadable_since(self._files_at(commit))
+
+    def _groups_unreadable_since(self, before: CommitFiles) -> Iterator[Unreadable]:
+        """Yield the files that may still declare a group which applied to the environment in `before`.
+
+        A group that becomes unreadable takes its selector and its values with it, so its units seem to leave.
+        """
+        environment = before.project.environments.get(self._environment.name, self._environment)
+        for name, group in before.project.groups.items():
+            has_applied = group.match_labels.items() <= environment.labels.items()
+            is_still_readable = name in self._files.project.groups
+            if is_still_readable or not has_applied:
+                continue
+            for skipped in self._skipped_groups():
+                if name in skipped.names:
+                    yield skipped
+            yield from self._if_unreadable(group.location.file, before)
+            yield from self._files.filtered_declarations(_GROUP, name)
+            # The recorded commit can be much older, and every secret that was added since would count.
+            if before.commit == self._deployed:
+                yield from self._files.encoded_since(before, _GROUP, name)
+
+    def _if_unreadable(self, file: str, before: CommitFiles) -> Iterator[Unreadable]:
+        """Yield a file that had a declaration in `before`, if the file has become invalid, encoded or a link since."""
+        unreadable = self._files.unreadable(file, before)
+        if unreadable is not None:
+            yield unreadable
+
+    def _recorded_declaration(self, document: DesiredUnit) -> Declaration | None:
+        """Return the unit's declaration in its recorded commit, if that is available."""
+        if not self._history.has_commit(document.source_commit):
+            return None
+        return self._history.selected(document.unit, document.source_commit)
+
+    def _may_declare(self, found: Unreadable, unit: UnitIdentity) -> bool:
+        return found.may_declare(unit.api_version, unit.kind, unit.name) and found.may_belong_to(self._environment)
