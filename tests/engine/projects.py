@@ -15,8 +15,8 @@ from nyl.engine.model.events import Event
 from nyl.engine.model.requests import PlanRequest, Proposal, ReconcileRequest, Selection, SourceChoice
 from nyl.engine.model.results import Report
 from nyl.engine.planning.planner import plan
-from nyl.engine.prepare.content import Content
-from nyl.engine.prepare.inputs import InputReader, UnitContents, UnitInputs
+from nyl.engine.prepare.content import CommitContent
+from nyl.engine.prepare.inputs import InputReader, UnitCommits, UnitInputs
 from nyl.engine.prepare.source_fields import UnitSources
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
@@ -91,7 +91,7 @@ def unit_sources(
 
 def read_inputs(
     where: Workspace, sources: UnitSources, *units: CheckedUnit
-) -> tuple[list[UnitContents], list[UnitInputs]]:
+) -> tuple[list[UnitCommits], list[UnitInputs]]:
     """What some units read."""
     contents = [sources.contents(each) for each in units]
     readers: dict[object, Any] = {where.repository: where.objects}
@@ -100,7 +100,7 @@ def read_inputs(
     return contents, [inputs[each.name] for each in units]
 
 
-def names(content: Content) -> list[str]:
+def names(content: CommitContent) -> list[str]:
     """The files of a content."""
     return list(content.entries)
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from nyl.action.github_run import checked_out_proposal, open_workspace
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings
-from nyl.engine.prepare.invocation import planned_first_stage
+from nyl.engine.prepare.invocation import first_deployed_environment
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.secrets_files import SecretsFile, recorded_keys
 from nyl.engine.prepare.states import States
@@ -22,7 +22,11 @@ def promotion_targets(merged: Collection[str], process: Surroundings) -> list[st
         if proposal := checked_out_proposal(workspace):
             project = workspace.worktree
             environments = project.environments.values()
-            return [each.name for each in environments if planned_first_stage(project, each, proposal.branch) in merged]
+            return [
+                each.name
+                for each in environments
+                if first_deployed_environment(project, each, proposal.branch) in merged
+            ]
     return []
 
 

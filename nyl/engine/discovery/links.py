@@ -24,8 +24,8 @@ from nyl.units.terraform.review import AdoptionProblem
 from nyl.units.terraform.root_module import RootModule
 
 
-class StateProducer(Struct, frozen=True):
-    """The owner of a Terraform state: a unit in one environment. It is the producer of that state's readers."""
+class TerraformStateOwner(Struct, frozen=True):
+    """A unit in one environment, with the Terraform state that it writes."""
 
     environment: str
     unit: str
@@ -34,7 +34,7 @@ class StateProducer(Struct, frozen=True):
     enabled: bool = True
     is_placeholder: bool = False
     """Whether the location includes a workspace name that nyl has guessed, and that a person must still confirm."""
-    needs: tuple[str, ...] = ()
+    producers: tuple[str, ...] = ()
     """The dependencies of an existing unit, as `environment/unit`."""
     backend_state: str | None = None
     """The location that `terraform_remote_state` reads. It equals `state`, except for a Terragrunt unit."""
@@ -43,25 +43,25 @@ class StateProducer(Struct, frozen=True):
         return f"{self.environment}/{self.unit}"
 
 
-_Owners = Mapping[str | None, Sequence[StateProducer]]
+_Owners = Mapping[str | None, Sequence[TerraformStateOwner]]
 """The owners of each state, by both its `state` and its `backend_state`."""
 
 
-def state_owners(proposer: Proposer, units: Sequence[ExistingUnit]) -> list[StateProducer]:
+def state_owners(proposer: Proposer, units: Sequence[ExistingUnit]) -> list[TerraformStateOwner]:
     """Locate the states of existing units, including disabled ones."""
     owners = []
     for unit in units:
         module_class = TerragruntRoot if unit.spec.get("terragrunt") else RootModule
         module = module_class(proposer.tree, unit.directory, PROGRAMS[unit.kind], unit.spec, proposer.project.folder)
         entries = (entry if isinstance(entry, Mapping) else {"unit": entry} for entry in unit.spec.get("dependsOn", ()))
-        needs = tuple(f"{entry.get('environment', unit.environment)}/{entry['unit']}" for entry in entries)
+        producers = tuple(f"{entry.get('environment', unit.environment)}/{entry['unit']}" for entry in entries)
         owners.append(
-            StateProducer(
+            TerraformStateOwner(
                 unit.environment,
                 unit.name,
                 module.state,
                 unit.enabled,
-                needs=needs if unit.enabled else (),
+                producers=producers if unit.enabled else (),
                 backend_state=module.backend_state,
             )
         )
@@ -70,52 +70,55 @@ def state_owners(proposer: Proposer, units: Sequence[ExistingUnit]) -> list[Stat
     return [owner for owner in owners if owner.enabled or (owner.unit, owner.state) not in active]
 
 
-def link_units(proposals: Sequence[ProposedUnit], existing: Sequence[StateProducer]) -> list[ProposedUnit]:
+def link_units(proposals: Sequence[ProposedUnit], existing: Sequence[TerraformStateOwner]) -> list[ProposedUnit]:
     """Find the dependencies, and disable the units that share a state or depend on a disabled unit."""
     owners = _owners_by_state(proposals, existing)
-    graph = _Graph({str(owner): set(owner.needs) for owner in existing}, proposals)
+    graph = _Graph({str(owner): set(owner.producers) for owner in existing}, proposals)
     # The order that the repository declares comes first, so that it decides which dependency of a cycle is omitted.
     units: list[ProposedUnit] = []
     for proposal in proposals:
         reviewed = with_reviews(proposal, _shared_state_reviews(proposal, owners, proposals))
         units.append(graph.with_declared_order(reviewed))
     units = [graph.with_state_dependencies(unit, owners) for unit in units]
-    _disable_consumers(units, graph, existing)
-    return units
+    return _with_consumers_disabled(units, graph, existing)
 
 
-def _owners_by_state(proposals: Sequence[ProposedUnit], existing: Sequence[StateProducer]) -> _Owners:
+def _owners_by_state(proposals: Sequence[ProposedUnit], existing: Sequence[TerraformStateOwner]) -> _Owners:
     proposed = [owner for unit in proposals for owner in _owners_of(unit)]
-    owners: dict[str | None, list[StateProducer]] = defaultdict(list)
+    owners: dict[str | None, list[TerraformStateOwner]] = defaultdict(list)
     for owner in (*existing, *proposed):
         for state in {owner.state, owner.backend_state} - {None}:
             owners[state].append(owner)
     return owners
 
 
-def _disable_consumers(units: list[ProposedUnit], graph: "_Graph", existing: Sequence[StateProducer]) -> None:
-    """Disable the units that depend on a disabled unit, directly or indirectly. This modifies the list `units`."""
+def _with_consumers_disabled(
+    proposals: Sequence[ProposedUnit], graph: "_Graph", existing: Sequence[TerraformStateOwner]
+) -> list[ProposedUnit]:
+    """Disable the units that depend on a disabled unit, directly or indirectly."""
+    units = list(proposals)
     positions = {node: position for position, unit in enumerate(units) for node in _nodes(unit)}
     disabled = {str(owner) for owner in existing if not owner.enabled}
-    for node in dependency_order({node: graph.needs[node] for node in positions}):
+    for node in dependency_order({node: graph.producers_by_node[node] for node in positions}):
         unit = units[positions[node]]
-        blockers = sorted(_relative(blocker, node) for blocker in graph.needs[node] & disabled)
+        blockers = sorted(_relative(blocker, node) for blocker in graph.producers_by_node[node] & disabled)
         if blockers and unit.is_selected:
             problem = f"Dependencies are disabled: {', '.join(blockers)}."
             unit = with_reviews(unit, [AdoptionProblem(problem, "review and enable them first", disables=True)])
             units[positions[node]] = unit
         if not unit.enabled:
             disabled.update(_nodes(unit))
+    return units
 
 
 class _Graph:
-    """The dependencies between units. A *node* is `environment/unit`, and `needs` maps each node to its producers.
+    """The dependencies between units, whose *nodes* are names such as `dev/app`.
 
     A dependency is added only if neither the units nor their environments would then form a cycle.
     """
 
     def __init__(self, existing: Mapping[str, set[str]], proposals: Sequence[ProposedUnit]) -> None:
-        self.needs = {**existing, **{node: set[str]() for unit in proposals for node in _nodes(unit)}}
+        self.producers_by_node = {**existing, **{node: set[str]() for unit in proposals for node in _nodes(unit)}}
         self._unselected = {node for unit in proposals if not unit.is_selected for node in _nodes(unit)}
 
     def with_declared_order(self, unit: ProposedUnit) -> ProposedUnit:
@@ -147,18 +150,19 @@ class _Graph:
     def _add(
         self, unit: ProposedUnit, producers: Iterable[str], *, reports_missing: bool
     ) -> tuple[tuple[str, ...], list[AdoptionProblem]]:
-        """Add a unit's dependencies to `needs`. Return the producers that were added, and reviews about the others."""
+        """Add a unit's dependencies to the graph. Return the added producers, and reviews about the others."""
         accepted = []
         reviews = []
         for producer in producers:
             # For `app` and the producer `db`, this is {"dev/app": "dev/db", "prod/app": "prod/db"}.
-            new_needs = {f"{name}/{unit.name}": _absolute(producer, name) for name in unit.instances}
-            extended = {**self.needs, **{node: self.needs[node] | {needed} for node, needed in new_needs.items()}}
-            if cycle := _cycle_in(extended, consumer=next(iter(new_needs), "")):
+            new_edges = {f"{name}/{unit.name}": _absolute(producer, name) for name in unit.instances}
+            extended = dict(self.producers_by_node)
+            extended |= {node: extended[node] | {target} for node, target in new_edges.items()}
+            if cycle := _cycle_in(extended, consumer=next(iter(new_edges), "")):
                 problem = f"The dependency on {producer} was omitted to avoid the cycle {' → '.join(cycle)}."
                 reviews.append(AdoptionProblem(problem, "check the order of these units in spec.dependsOn"))
-            elif all(self._may_depend_on(unit, needed) for needed in new_needs.values()):
-                self.needs = extended
+            elif all(self._may_depend_on(unit, target) for target in new_edges.values()):
+                self.producers_by_node = extended
                 accepted.append(producer)
             elif reports_missing:
                 problem = f"The dependency on {producer} was omitted, because that unit is not being generated."
@@ -169,10 +173,10 @@ class _Graph:
         # An unselected unit does not run, so only another unselected unit may depend on it.
         if consumer.is_selected and producer_node in self._unselected:
             return False
-        return producer_node in self.needs
+        return producer_node in self.producers_by_node
 
 
-def _producer_among(owners: Sequence[StateProducer], environment: str) -> str | None:
+def _producer_among(owners: Sequence[TerraformStateOwner], environment: str) -> str | None:
     """Choose the only owner in the reader's environment, as `db`, or else the only owner at all, as `prod/db`."""
     in_same_environment = [owner for owner in owners if owner.environment == environment]
     if len(in_same_environment) == 1:
@@ -180,16 +184,16 @@ def _producer_among(owners: Sequence[StateProducer], environment: str) -> str | 
     return str(owners[0]) if len(owners) == 1 else None
 
 
-def _cycle_in(needs: Mapping[str, set[str]], consumer: str) -> Sequence[str]:
+def _cycle_in(producers_by_node: Mapping[str, set[str]], consumer: str) -> Sequence[str]:
     """Return a cycle of units, named relative to `consumer`, or else of environments. Empty if there is neither."""
-    if cycle := cycle_of(needs):
+    if cycle := cycle_of(producers_by_node):
         return [_relative(node, consumer) for node in cycle]
-    return cycle_of(_by_environment(needs))
+    return cycle_of(_by_environment(producers_by_node))
 
 
-def _by_environment(needs: Mapping[str, set[str]]) -> dict[str, set[str]]:
+def _by_environment(producers_by_node: Mapping[str, set[str]]) -> dict[str, set[str]]:
     environments: dict[str, set[str]] = defaultdict(set)
-    for node, producers in needs.items():
+    for node, producers in producers_by_node.items():
         own = node.partition("/")[0]
         environments[own] |= {producer.partition("/")[0] for producer in producers} - {own}
     return environments
@@ -208,11 +212,11 @@ def _relative(node: str, origin: str) -> str:
     return node.removeprefix(f"{origin.partition('/')[0]}/")
 
 
-def _owners_of(unit: ProposedUnit) -> list[StateProducer]:
+def _owners_of(unit: ProposedUnit) -> list[TerraformStateOwner]:
     """Return a proposed unit as an owner, once for each of its environments."""
     has_placeholder = unit.has_placeholder_workspace
     return [
-        StateProducer(
+        TerraformStateOwner(
             environment,
             unit.name,
             root.state,
@@ -224,7 +228,7 @@ def _owners_of(unit: ProposedUnit) -> list[StateProducer]:
     ]
 
 
-def _why_unmatched(state: str | None, candidates: Sequence[StateProducer]) -> str:
+def _why_unmatched(state: str | None, candidates: Sequence[TerraformStateOwner]) -> str:
     if state is None:
         return "reads a state whose location cannot be determined statically"
     if candidates:
@@ -253,14 +257,14 @@ def _shared_state_reviews(
             yield AdoptionProblem(f"Environments {', '.join(environments)} would share one state.", fix, disables=True)
 
 
-def _owners_with_same_settings(unit: ProposedUnit, proposals: Sequence[ProposedUnit]) -> list[StateProducer]:
+def _owners_with_same_settings(unit: ProposedUnit, proposals: Sequence[ProposedUnit]) -> list[TerraformStateOwner]:
     """Return the owners that share a unit's state of unknown location, because they have equal `_state_settings`.
 
     The result includes the unit itself, or is empty if the unit is disabled or has no such conflict.
     """
     if not unit.enabled:
         return []
-    sharing: list[StateProducer] = []
+    sharing: list[TerraformStateOwner] = []
     for other in proposals:
         if other is unit:
             sharing += _owners_of(unit)

@@ -7,8 +7,8 @@ For a job that sets `TF_VAR_analyst: ${{ secrets.ANALYST }}`, `nyl discover` pri
       "TF_VAR_analyst=ANALYST",
     ]
 
-Here, a *variable* is the `JobVariable` that the job sets, and `TF_VAR_analyst` is its `exported_name`. Its *source* is
-`secrets.ANALYST`, and can also be `vars.NAME`. Variables *conflict* if they set one name from different sources.
+That line comes from a `JobVariable` with the `exported_name` `TF_VAR_analyst` and the `source` `secrets.ANALYST`.
+A source can also be `vars.NAME`. Variables *conflict* if they set one name from different sources.
 
 A list can set a name only once. A job with a conflict gets a list per step or, failing that, per conflicting variable.
 

@@ -44,7 +44,7 @@ _Files = Mapping[str, str]
 """Path -> blob ID."""
 
 
-class _Instance(Struct, frozen=True):
+class _UnitInEnvironment(Struct, frozen=True):
     """A unit as it renders in one environment, whether or not it is enabled there."""
 
     document: UnitDocument
@@ -57,8 +57,8 @@ class _Instance(Struct, frozen=True):
         return self.environment.selects(self.document.labels)
 
     @property
-    def is_planned(self) -> bool:
-        """Whether the environment's plans include the unit. This module calls any other instance disabled."""
+    def is_enabled(self) -> bool:
+        """Whether the environment selects the unit and its spec enables it, so that plans include it."""
         return self.is_selected and self.unit.enabled
 
 
@@ -154,7 +154,7 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
     deleted_roots = (old_roots & changes.deleted_modules) | removed_stack_roots
     moved_or_failing = _moved_or_failing_units(changes, deleted=changes.deleted_modules | removed_stack_roots)
     for instance in old_instances:
-        has_teardown = instance.is_planned and instance.environment.name not in stateless
+        has_teardown = instance.is_enabled and instance.environment.name not in stateless
         is_moved_or_failing = (instance.document.name, instance.environment.name) in moved_or_failing
         if has_teardown or is_moved_or_failing:
             deleted_roots.discard(instance.directory)
@@ -183,12 +183,12 @@ def _moved_or_failing_units(changes: ChangedFiles, deleted: Collection[str]) -> 
     units = set[tuple[str, str]]()
     for instance in _instances(workspace, project, changes.commit):
         has_module = instance.directory not in deleted and changes.has_directory(instance.directory)
-        if has_module or instance.is_planned:
+        if has_module or instance.is_enabled:
             units.add((instance.document.name, instance.environment.name))
     return units
 
 
-def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[_Instance]:
+def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[_UnitInEnvironment]:
     """Yield each unit that deploys a directory, once per environment, even if it is disabled or not selected.
 
     A unit is yielded for the environments that select it, or for all if none does. It is skipped if its directory is
@@ -212,31 +212,36 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
             analysis = source_analysis(unit, driver)
             directory = sources.directory(unit)
             if analysis is not None and analysis.source.revision is None and directory is not None:
-                yield _Instance(document, environment, unit, directory)
+                yield _UnitInEnvironment(document, environment, unit, directory)
 
 
 def _disabled_root_warnings(
-    project: Project, instances: Sequence[_Instance], changes: ChangedFiles, planned_environments: Collection[str]
+    project: Project,
+    instances: Sequence[_UnitInEnvironment],
+    changes: ChangedFiles,
+    planned_environments: Collection[str],
 ) -> Iterator[Diagnostic]:
     """Yield a warning for each disabled unit whose root still exists and has changes that no plan covers."""
-    by_directory = defaultdict[str, list[_Instance]](list)
+    by_directory = defaultdict[str, list[_UnitInEnvironment]](list)
     for instance in instances:
         by_directory[instance.directory].append(instance)
     for directory in filter(changes.has_directory, sorted(by_directory.keys() - changes.deleted_modules)):
-        by_declaration = defaultdict[Location, list[_Instance]](list)
+        by_declaration = defaultdict[Location, list[_UnitInEnvironment]](list)
         for instance in _with_unplanned_changes(by_directory[directory], changes):
             by_declaration[instance.document.location].append(instance)
         for unit_instances in by_declaration.values():
             yield from _disabled_unit_warnings(project, unit_instances, planned_environments)
 
 
-def _with_unplanned_changes(instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[_Instance]:
+def _with_unplanned_changes(
+    instances: Sequence[_UnitInEnvironment], changes: ChangedFiles
+) -> Iterator[_UnitInEnvironment]:
     """Yield the disabled units of one directory that have a changed file which its enabled units do not read.
 
     If `dev` plans a shared root, only a file such as `prod.tfvars` shows that the root is meant for `prod` too.
     """
-    enabled = [each for each in instances if each.is_planned]
-    for instance in (each for each in instances if not each.is_planned):
+    enabled = [each for each in instances if each.is_enabled]
+    for instance in (each for each in instances if not each.is_enabled):
         try:
             changed = changes.of_unit(instance.unit)
         except NylError:
@@ -252,7 +257,7 @@ def _with_unplanned_changes(instances: Sequence[_Instance], changes: ChangedFile
 
 
 def _disabled_unit_warnings(
-    project: Project, group: Sequence[_Instance], planned_environments: Collection[str]
+    project: Project, group: Sequence[_UnitInEnvironment], planned_environments: Collection[str]
 ) -> Iterator[Diagnostic]:
     """Yield at most one warning for `group`, which is one unit and directory in the environments that disable it."""
     first = group[0]
@@ -282,7 +287,7 @@ def _has_separate_plan(project: Project, environment: str, planned_environments:
 
 
 def _undeclared_root_warnings(
-    project: Project, instances: Sequence[_Instance], changes: ChangedFiles
+    project: Project, instances: Sequence[_UnitInEnvironment], changes: ChangedFiles
 ) -> Iterator[Diagnostic]:
     """Yield a warning for each changed root that has no unit at all."""
     units = [instance.unit for instance in instances]
@@ -299,7 +304,9 @@ def _undeclared_warning(directory: str, location: Location, *, can_discover: boo
     return _warning(directory, "it has no unit", fix, location)
 
 
-def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[Diagnostic]:
+def _stack_warnings(
+    project: Project, instances: Sequence[_UnitInEnvironment], changes: ChangedFiles
+) -> Iterator[Diagnostic]:
     """Yield a warning for each changed stack file that has a block which no unit generates."""
     changed = _changed_stack_files(project, changes)
     if not changed:
@@ -314,10 +321,12 @@ def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: C
             yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING, location=Location(path))
 
 
-def _generating_directories(instances: Sequence[_Instance], stack_file: str, changes: ChangedFiles) -> Iterator[str]:
+def _generating_directories(
+    instances: Sequence[_UnitInEnvironment], stack_file: str, changes: ChangedFiles
+) -> Iterator[str]:
     """Yield the directories of the enabled units that have a `spec.prepare`, and the stack file as a changed input."""
     for each in instances:
-        if not each.is_planned or "prepare" not in each.unit.spec:
+        if not each.is_enabled or "prepare" not in each.unit.spec:
             continue
         with suppress(NylError):  # its plan reports the error
             if stack_file in changes.of_unit(each.unit):

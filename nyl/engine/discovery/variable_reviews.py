@@ -1,4 +1,15 @@
-"""Report the variables that a generated unit would lack."""
+"""Report the variables that a repository's own jobs pass to Terraform, and that a generated unit would lack.
+
+Suppose that a workflow sets `TF_VAR_user: ${{ secrets.USER }}`. A unit receives that value only if both are true:
+
+* nyl's jobs *export* the variable, because [github] in nyl.toml lists it. `github.passed(environment)` has those.
+* The unit *requests* it, in `spec.env.passthrough` or `spec.env.optional`.
+
+Alternatively, a variable file or the spec can *assign* the value.
+
+The `review_` functions and `unreadable_module_warnings` report what one unit lacks. The `unexported_` functions
+collect the entries to add to [github]. `roots` has the unit's root module by environment.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
@@ -34,7 +45,7 @@ _ByName = dict[str, list[JobVariable]]
 
 
 def review_unset_variables(
-    found: Sequence[JobVariable], root: RootModule, spec: Mapping[str, Any]
+    set_by_jobs: Sequence[JobVariable], root: RootModule, spec: Mapping[str, Any]
 ) -> Iterator[AdoptionProblem]:
     """Report the required variables that have no value, and that no job mentions either.
 
@@ -42,7 +53,7 @@ def review_unset_variables(
     """
     if root.may_run_remotely:  # the workspace in HCP Terraform usually has the values
         return
-    if unset := [name for name in root.unset_variables if not _occurrences(found, name, root.module.variables)]:
+    if unset := [name for name in root.unset_variables if not _occurrences(set_by_jobs, name, root.module.variables)]:
         problem = f"Required variables have no value in the repository: {', '.join(unset)}."
         fix = "set spec.variables or spec.varFiles, or export TF_VAR_<name> (on GitHub, with `github.secrets`)"
         variables = {f"TF_VAR_{name}" for name in unset}
@@ -53,19 +64,19 @@ def review_unset_variables(
 
 
 def review_job_variables(
-    found: Sequence[JobVariable],
-    instances: Mapping[str, RootModule],
+    set_by_jobs: Sequence[JobVariable],
+    roots: Mapping[str, RootModule],
     spec: Mapping[str, Any],
     defaults: Mapping[str, Any],
     github: GitHubSettings,
 ) -> Iterator[AdoptionProblem]:
     """Report the variables that the jobs set and the unit lacks. `defaults` has the spec's defaults from nyl.toml."""
-    lacking, overridden = _lacking_and_overridden(found, instances, {**defaults, **spec}, github)
+    lacking, overridden = _lacking_and_overridden(set_by_jobs, roots, {**defaults, **spec}, github)
     from_github, from_steps, from_elsewhere = _split_by_origin(lacking)
     if from_github:
         problem = f"The unit lacks variables that your jobs set from GitHub:{_listed(from_github)}"
         all_exported = all(
-            f"TF_VAR_{name}" in github.passed(environment) for name in from_github for environment in instances
+            f"TF_VAR_{name}" in github.passed(environment) for name in from_github for environment in roots
         )
         export_fix = "" if all_exported else LIST_IN_SETTINGS
         request_fix = _request_fix(from_github, spec, defaults)
@@ -85,25 +96,70 @@ def review_job_variables(
         yield AdoptionProblem(f"Your jobs override the unit's values with -var:{_listed(overridden)}", fix)
 
 
+def unreadable_module_warnings(
+    set_by_jobs: Sequence[JobVariable], roots: Mapping[str, RootModule], spec: Mapping[str, Any], github: GitHubSettings
+) -> Iterator[AdoptionProblem]:
+    """Report the jobs' variables that the unit may lack, if nyl cannot read the module, such as a remote one.
+
+    `spec` includes the defaults from nyl.toml.
+    """
+    possibly_lacking = list[JobVariable]()
+    for environment, root in roots.items():
+        received = requested_variables(spec, github.passed(environment))
+        possibly_lacking += [each for each in set_by_jobs if _may_be_lacking(each, root, received)]
+    if names := ", ".join(sorted({each.name for each in possibly_lacking})):
+        files = _locations([Location(each.location.file) for each in possibly_lacking])
+        problem = "nyl cannot read the unit's module, which may declare variables that your jobs set:"
+        yield AdoptionProblem(f"{problem}\n{names} ({files})", f"for those that it declares, {_COPY_VALUES}")
+
+
+def unexported_variables(
+    set_by_jobs: Sequence[JobVariable], roots: Mapping[str, RootModule], github: GitHubSettings
+) -> Iterator[JobVariable]:
+    """Yield the occurrences of the variables that a module needs and nyl's jobs do not export.
+
+    Each gets the name that the module declares, which can differ in case; see `_occurrences`.
+    """
+    for environment, root in roots.items():
+        exported = github.passed(environment)
+        for name in root.module.variables:
+            if f"TF_VAR_{name}" not in exported and not root.is_assigned(name):
+                occurrences = _occurrences(set_by_jobs, name, root.module.variables)
+                yield from (replace(each, name=name) for each in occurrences)
+
+
+def unexported_requests(
+    set_by_jobs: Sequence[JobVariable], environments: Collection[str], spec: Mapping[str, Any], github: GitHubSettings
+) -> Iterator[JobVariable]:
+    """Yield the variables, such as a provider's token, that a unit requests and nyl's jobs do not export.
+
+    `spec` includes the defaults from nyl.toml.
+    """
+    set_from_github = {each.name for each in set_by_jobs if each.source}
+    requested = requested_variables(spec, set_from_github)
+    unexported = {name for name in requested for environment in environments if name not in github.passed(environment)}
+    return (each for each in set_by_jobs if each.name in unexported and not is_reserved_variable(each.name))
+
+
 def _split_by_origin(variables: _ByName) -> tuple[_ByName, _ByName, _ByName]:
     """Split the variables by their occurrences: all from GitHub's secrets or variables, all from steps, or neither."""
-    from_github = {name: found for name, found in variables.items() if all(each.is_listable for each in found)}
-    from_steps = {name: found for name, found in variables.items() if all(each.is_step_output for each in found)}
+    from_github = {name: uses for name, uses in variables.items() if all(each.is_listable for each in uses)}
+    from_steps = {name: uses for name, uses in variables.items() if all(each.is_step_output for each in uses)}
     from_elsewhere = {name: variables[name] for name in variables.keys() - from_github.keys() - from_steps.keys()}
     return from_github, from_steps, from_elsewhere
 
 
 def _lacking_and_overridden(
-    found: Sequence[JobVariable], instances: Mapping[str, RootModule], spec: Mapping[str, Any], github: GitHubSettings
+    set_by_jobs: Sequence[JobVariable], roots: Mapping[str, RootModule], spec: Mapping[str, Any], github: GitHubSettings
 ) -> tuple[_ByName, _ByName]:
     """Return the variables that the unit has no value for, and those whose assigned value a job overrides."""
     lacking: _ByName = {}
     overridden: _ByName = {}
-    for environment, root in instances.items():
+    for environment, root in roots.items():
         exported = github.passed(environment)
         received = requested_variables(spec, exported)
         for name in sorted(root.module.variables.keys() - spec.get("variables", {}).keys()):
-            occurrences = _occurrences(found, name, root.module.variables)
+            occurrences = _occurrences(set_by_jobs, name, root.module.variables)
             if root.is_assigned(name):
                 # `-var` overrides a variable file, but `TF_VAR_` does not.
                 if options := [each for each in occurrences if each.is_option]:
@@ -111,51 +167,6 @@ def _lacking_and_overridden(
             elif occurrences and f"TF_VAR_{name}" not in received:
                 lacking[name] = occurrences
     return lacking, overridden
-
-
-def unexported_variables(
-    found: Sequence[JobVariable], instances: Mapping[str, RootModule], github: GitHubSettings
-) -> Iterator[JobVariable]:
-    """Yield the occurrences of the variables that a module needs and nyl's jobs do not export.
-
-    Each gets the name that the module declares, which can differ in case; see `_occurrences`.
-    """
-    for environment, root in instances.items():
-        exported = github.passed(environment)
-        for name in root.module.variables:
-            if f"TF_VAR_{name}" not in exported and not root.is_assigned(name):
-                occurrences = _occurrences(found, name, root.module.variables)
-                yield from (replace(each, name=name) for each in occurrences)
-
-
-def unexported_requests(
-    found: Sequence[JobVariable], environments: Collection[str], spec: Mapping[str, Any], github: GitHubSettings
-) -> Iterator[JobVariable]:
-    """Yield the variables, such as a provider's token, that a unit requests and nyl's jobs do not export.
-
-    Here, `found` is the result of `other_job_variables`. `spec` includes the defaults from nyl.toml.
-    """
-    set_from_github = {each.name for each in found if each.source}
-    requested = requested_variables(spec, set_from_github)
-    unexported = {name for name in requested for environment in environments if name not in github.passed(environment)}
-    return (each for each in found if each.name in unexported and not is_reserved_variable(each.name))
-
-
-def unreadable_module_warnings(
-    found: Sequence[JobVariable], instances: Mapping[str, RootModule], spec: Mapping[str, Any], github: GitHubSettings
-) -> Iterator[AdoptionProblem]:
-    """Report the jobs' variables that the unit may lack, if nyl cannot read the module, such as a remote one.
-
-    `spec` includes the defaults from nyl.toml.
-    """
-    possibly_lacking = list[JobVariable]()
-    for environment, root in instances.items():
-        received = requested_variables(spec, github.passed(environment))
-        possibly_lacking += [each for each in found if _may_be_lacking(each, root, received)]
-    if names := ", ".join(sorted({each.name for each in possibly_lacking})):
-        files = _locations([Location(each.location.file) for each in possibly_lacking])
-        problem = "nyl cannot read the unit's module, which may declare variables that your jobs set:"
-        yield AdoptionProblem(f"{problem}\n{names} ({files})", f"for those that it declares, {_COPY_VALUES}")
 
 
 def _may_be_lacking(variable: JobVariable, root: RootModule, received: Collection[str]) -> bool:
@@ -168,12 +179,12 @@ def _may_be_lacking(variable: JobVariable, root: RootModule, received: Collectio
     return f"TF_VAR_{variable.name}" not in received
 
 
-def _occurrences(found: Sequence[JobVariable], name: str, declared: Collection[str]) -> list[JobVariable]:
+def _occurrences(set_by_jobs: Sequence[JobVariable], name: str, declared: Collection[str]) -> list[JobVariable]:
     """Return where the jobs set a variable, or else where they mention it. `declared` are the module's variables."""
     lowered = name.lower()
     # Some jobs convert upper-case names to lower case. `TF_VAR_TAG` therefore counts as `tag`, unless the module also
     # declares `TAG`.
-    in_any_case = (each for each in found if each.name.lower() == lowered)
+    in_any_case = (each for each in set_by_jobs if each.name.lower() == lowered)
     matching = [each for each in in_any_case if each.name == name or each.name not in declared]
     assignments = [each for each in matching if each.is_assignment]
     return assignments or matching

@@ -27,7 +27,7 @@ from nyl.core.process.cancellation import CancellationToken, Job, WorkerPool
 from nyl.core.structs import replace
 from nyl.engine.prepare.checkouts import UnitCheckouts
 from nyl.engine.prepare.content import MAIN
-from nyl.engine.prepare.inputs import UnitContents, UnitInputs
+from nyl.engine.prepare.inputs import UnitCommits, UnitInputs
 from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.state.model.documents import InputRecord
@@ -103,7 +103,7 @@ class Fingerprints(Struct):
 class KeyInputs(Struct, frozen=True):
     """Provides the execution key's inputs other than the spec: a unit's files and its fingerprint."""
 
-    contents: Mapping[str, UnitContents]
+    contents: Mapping[str, UnitCommits]
     """Each unit's commits, and the inputs that it declares."""
     inputs: Mapping[str, UnitInputs]
     """Each unit's input files, with their digests."""

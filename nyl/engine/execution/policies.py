@@ -134,7 +134,7 @@ class PolicyCheck(Struct, frozen=True):
         try:
             # The unit occupies its own checkout directory, so the policy takes one from a second pool.
             with self.slots.secondary().slot() as slot, private_folder() as temporary:
-                layout = version.place(self.invocation.workspace)
+                layout = version.checkouts(self.invocation.workspace)
                 # If the policy lists its `files`, each must be available, for example decrypted by its Git filter.
                 directories = slot.prepare(layout, check_filters=policy.files is not None)
                 policy_context = self._policy_context(context, admitted, directories[MAIN], temporary, output.add)

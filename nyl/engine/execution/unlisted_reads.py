@@ -21,7 +21,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.text import enumerated
 from nyl.engine.prepare.checkouts import UnitCheckouts
-from nyl.engine.prepare.content import MAIN, Content
+from nyl.engine.prepare.content import MAIN, CommitContent
 from nyl.engine.prepare.slot_pool import Slot
 from nyl.engine.prepare.units import CheckedUnit
 
@@ -76,7 +76,7 @@ def _relies_on_files(spec: Mapping[str, Any]) -> bool:
     return "files" not in spec or bool(spec["files"])
 
 
-def _unlisted(read: Collection[str], content: Content, listed: Iterable[str], globs: Sequence[str]) -> set[str]:
+def _unlisted(read: Collection[str], content: CommitContent, listed: Iterable[str], globs: Sequence[str]) -> set[str]:
     """Return the tracked files and submodules that were read, and are neither listed nor excluded."""
     # `git status` and similar commands compare the index with files that the script does not use.
     if any(f"/{path}".endswith("/.git/index") for path in read):

@@ -1,7 +1,7 @@
 """Find the units that a pull request changes in a promoted environment.
 
-Suppose that merges deploy `dev`, and that a PromotionPath passes its commits on to `prod`. `dev` is then an earlier
-*stage* of `prod`. `prod` is usually some merges behind, so its receipts do not show which work a pull request causes.
+Suppose that merges deploy `dev`, and that a PromotionPath passes its commits on to `prod`. `prod` is usually some
+merges behind its *upstream* environment `dev`, so its receipts do not show which work a pull request causes.
 `UnitChanges` therefore compares the pull request with its base branch. The PromotionPath's `planPullRequests`
 determines what happens with the result:
 
@@ -33,7 +33,7 @@ from nyl.engine.planning.base_branch import (
 )
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.promotions import Promotions, earlier_stages, source_path
+from nyl.engine.prepare.promotions import Promotions, source_path, upstream_environments
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
@@ -53,8 +53,8 @@ _PLACEHOLDER = "unknown"
 class UnitChanges:
     """Compares the units at a pull request's `commit` with those at its `base`.
 
-    `affected_units` finds the units that may have to run. `changed_only_in` compares the edits themselves between
-    stages. Both start from `_old_and_new` and `_edited_units`, which cache the results of the `_find_` methods.
+    `affected_units` finds the units that may have to run. `changed_only_in` compares the edits between
+    environments. Both start from `_old_and_new` and `_edited_units`, which cache the results of the `_find_` methods.
     """
 
     def __init__(self, invocation: Invocation, base: str, commit: str) -> None:
@@ -159,7 +159,7 @@ class UnitChanges:
 
         For example, `declared` is `{"edited", "/size"}` in `prod` and empty in `dev`. `has_unplanned_edits` subtracts
         the sets, and finds that the plan of `dev` does not show the new size. A field is listed without its value, so
-        an edited template gives the same set in both stages, whatever sizes it computes.
+        an edited template gives the same set in both environments, whatever sizes it computes.
 
         This runs no `fingerprint` command, which may need the environment's credentials.
         """
@@ -186,7 +186,7 @@ class UnitChanges:
         # "edited" also represents a change outside the spec and the files, such as a label.
         edits: set[Hashable] = {"edited", *fields, *self._file_edits(old, new, name)}
         if fields:
-            # A person sets the Environment's `values` for each stage, so these edits include the new value.
+            # A person sets `values` in each Environment, so these edits include the new value.
             edits |= value_edits(old.environment.values, new.environment.values)
         return edits
 
@@ -242,30 +242,30 @@ def with_unplanned_promotions(workspace: Workspace, report: Report, base: str) -
     changes = UnitChanges(invocation, base, commit)
     warnings = []
     with closing(invocation.sources):
-        for promotion_path, planned_stages in _paths_without_setting(workspace.worktree, planned_at_commit):
+        for promotion_path, planned_upstream in _paths_without_setting(workspace.worktree, planned_at_commit):
             with suppress(NylError):  # `nyl validate` reports an invalid project, and the base may have none.
                 if not SourceRemote(workspace).has_commit(base):
                     break
-                if units := changes.changed_only_in(promotion_path.to_environment, planned_stages):
+                if units := changes.changed_only_in(promotion_path.to_environment, planned_upstream):
                     warnings.append(_unplanned_warning(promotion_path, units))
     return replace(report, diagnostics=(*report.diagnostics, *warnings))
 
 
 def _paths_without_setting(project: Project, in_report: Container[str]) -> Iterator[tuple[PromotionPath, list[str]]]:
-    """Yield each PromotionPath that omits `planPullRequests`, with the earlier stages that pull requests plan."""
+    """Yield each PromotionPath that omits `planPullRequests`, with the upstream environments that are planned."""
 
-    def is_planned_for_pull_requests(stage: Environment) -> bool:
-        promotion_path = source_path(project, stage)
+    def is_planned_for_pull_requests(each: Environment) -> bool:
+        promotion_path = source_path(project, each)
         return promotion_path is None or bool(promotion_path.plan_pull_requests)
 
     for environment in project.environments.values():
         promotion_path = source_path(project, environment)
         if promotion_path is None or promotion_path.plan_pull_requests is not None:
             continue
-        stages = earlier_stages(project, environment)
-        # With `separate_plans` in nyl.toml, each environment has its own report. Warn only in that of the first stage.
-        if stages and stages[0].name in in_report:
-            yield promotion_path, [stage.name for stage in stages if is_planned_for_pull_requests(stage)]
+        upstream = upstream_environments(project, environment)
+        # With `separate_plans` in nyl.toml, each environment has its own report. Warn only in that of the first.
+        if upstream and upstream[0].name in in_report:
+            yield promotion_path, [each.name for each in upstream if is_planned_for_pull_requests(each)]
 
 
 def _input_files(prepared: PreparedEnvironment, name: str) -> Mapping[tuple[str, str], Hashable]:

@@ -2,7 +2,7 @@
 
 For `nyl plan --teardown -e dev --unit db`, `_plan_environment` takes these steps:
 
-1. It loads the state of `dev` into a *ledger*, a copy in memory that is never written back.
+1. It loads the state of `dev` into a ledger, which is never written back.
 2. It adds the same request for `db` that `nyl teardown` would record.
 3. `LifecycleWork`, which manages a run's deletions, decides whether the teardown could start.
 4. The driver plans the teardown from the recorded spec and files of `db`, and the result becomes a *row* in the report.

@@ -32,7 +32,7 @@ IF_DELETED = (
 )
 """Part of the fix for a unit whose files are missing."""
 MAIN = ""
-"""A unit can read several commits, and has a mapping with a `Content` for each. This is the source commit's key.
+"""A unit can read several commits, and has a mapping with a `CommitContent` for each. This is the source commit's key.
 
 A commit that a spec field selects has the field's JSON Pointer as its key, such as `/source`.
 """
@@ -45,7 +45,7 @@ _MAX_ALTERNATIVES = 1000
 
 
 class MatchedFile(Struct, frozen=True):
-    """A matched file. The execution key uses `name`, which is relative to `Content.folder` if the file is in it."""
+    """A matched file. The execution key uses `name`, which is relative to the project if the file is in it."""
 
     path: str
     name: str
@@ -71,7 +71,7 @@ def rooted(folder: str, path: str) -> str:
     return "" if normal == "." else normal
 
 
-class Content(Struct, frozen=True):
+class CommitContent(Struct, frozen=True):
     """A commit's files.
 
     Methods take globs and paths as a spec has them, relative to `folder`, and return paths from the repository root.

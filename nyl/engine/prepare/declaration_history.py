@@ -1,12 +1,11 @@
-"""Read a unit's declarations and renames from Git history, including commits that an environment skipped.
+"""Read a unit's declarations from Git history, including commits that an environment skipped.
 
-Suppose that one commit gives `db` the `deletionPolicy` Retain, which keeps its resources when it is removed, and the
-next deletes its file. If the environment never ran the first commit, only the history shows that `db` must not be torn
-down. A `Declaration` is the unit's YAML document in one commit, with its policy, labels and former names.
+Suppose that one commit gives `db` the `deletionPolicy` Retain, and the next deletes its file. If the environment never
+ran the first commit, only the history shows that `db` must not be torn down. A `Declaration` is the unit's YAML
+document in one commit, with its policy, labels and former names.
 
-* `RenameHistory` finds the other names that `movedFrom` has given a unit.
-* `DeclarationHistory` finds a unit's last declarations, and the commits that add, remove or disable it. It walks a
-  `_History` with a `_UnitReader`, which loads a commit's `_CommitDeclarations` only if they can differ.
+`DeclarationHistory` finds a unit's last declarations, and the commits that add, remove or disable it. It walks a
+`_CommitGraph` with a `_UnitReader`, which loads a commit's `_CommitDeclarations` only if they can differ.
 """
 
 import posixpath
@@ -47,7 +46,7 @@ class DeclarationHistory:
         self._workspace = workspace
         self._remote = SourceRemote(workspace)
         self._load_commit = cache(partial(_CommitDeclarations, workspace, environment))
-        self._histories: dict[str, _History] = {}
+        self._histories: dict[str, _CommitGraph] = {}
         self.has_commit = cache(self._remote.has_commit)
         self._merge_base = cache(partial(fetch_merge_base, self._remote.refs))
 
@@ -61,7 +60,7 @@ class DeclarationHistory:
         # Before each repetition, `deepening` fetches more history.
         for _ in deepening(self._remote.refs, commit):
             if commit not in self._histories:
-                self._histories[commit] = _History(self._workspace, commit)
+                self._histories[commit] = _CommitGraph(self._workspace, commit)
             history = self._histories[commit]
             lineage = self._search(unit, history)
             # `roots` are the commits at which the search ran out of parents. If a shallow clone hides their parents,
@@ -99,7 +98,7 @@ class DeclarationHistory:
         # Equal ends can hide a change, as when B adds the unit and C removes it. So check each commit too.
         refs = self._remote.refs
         for _ in deepening(refs, tip):
-            history = _History(self._workspace, tip, *bases)
+            history = _CommitGraph(self._workspace, tip, *bases)
             for commit in self._commits_changing_ownership(unit, names, history):
                 # In a shallow clone, `history` can include a commit from before the fork, reached through a merged
                 # branch. That is not a change of this branch.
@@ -111,9 +110,9 @@ class DeclarationHistory:
         return True
 
     def _commits_changing_ownership(
-        self, unit: UnitIdentity, names: frozenset[str], history: "_History"
+        self, unit: UnitIdentity, names: frozenset[str], history: "_CommitGraph"
     ) -> Iterator[str]:
-        """Yield the commits in which the unit's `_ownership` differs from that in every parent.
+        """Yield the commits that add, remove or disable the unit, compared with every parent.
 
         Merging a branch that only predates a change therefore does not count as a change.
         """
@@ -141,7 +140,7 @@ class DeclarationHistory:
         """Return the best common ancestor of a recorded commit and a local one, if it is available."""
         return self._merge_base(commit, other) if self.has_commit(commit) else None
 
-    def _search(self, unit: UnitIdentity, history: "_History") -> Lineage:
+    def _search(self, unit: UnitIdentity, history: "_CommitGraph") -> Lineage:
         """Search for the unit, and repeat the search with each name that it was renamed to."""
         names = frozenset({unit.name})
         while True:
@@ -162,7 +161,7 @@ class _UnitReader(Struct):
 
     unit: UnitIdentity
     names: frozenset[str]
-    history: "_History"
+    history: "_CommitGraph"
     load_commit: Callable[[str], "_CommitDeclarations"]
     by_commit: dict[str, tuple[Declaration, ...]] = {}
 
@@ -266,7 +265,7 @@ def _former_names(spec: Mapping[str, Any]) -> Iterator[str]:
     yield from [value] if isinstance(value, str) else value
 
 
-class _History:
+class _CommitGraph:
     """The local commits that `tip` has and `bases` lack. `graph` maps each to its parents, children first.
 
     Changes are read in growing batches, because most searches end early.

@@ -1,4 +1,8 @@
-"""Find the claims of the declared units."""
+"""Find the declared units that claim the same resource, without reading state or running a tool.
+
+Suppose that `dev` and `prod` both deploy `db` with one backend key. `declared_claimants` asks each unit's driver for
+its *static* claims, those that follow from its spec and files. `claim_problems` then reports the duplicate.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
@@ -51,38 +55,12 @@ def declared_claimants(
                 yield _claimant(project, directory, tree, environment.name, unit, driver)
 
 
-def _claimant(
-    project: Project,
-    directory: str,
-    tree: Callable[[], "SourceTree"],
-    environment: str,
-    unit: RenderedUnit,
-    driver: Driver,
-) -> Claimant:
-    """Ask the driver for a unit's claims, and give it the unit's source directories, such as a Terraform module."""
-    claims = None
-    # The path and a content digest of each directory. A teardown uses them to recognize a renamed unit.
-    source_identities = set[str]()
-    with suppress(NylError):  # An invalid unit's claims stay unknown.
-        # A source field with its own revision reads another commit, whose files are not in `tree`.
-        local_fields = [field for field in inputs_of(unit, driver).sources if field.revision is None]
-        # For example, `/source` -> (the tree, `infra/db`).
-        paths = {field.pointer: (tree(), rooted(directory, field.path)) for field in local_fields}
-        for source_tree, path in paths.values():
-            content_digest = digest(sorted(entry.oid for _, entry in source_tree.entries.under(path)))
-            source_identities |= {path, content_digest}
-        claim_source = ClaimSource(paths, project=lambda: project, project_directory=lambda: (tree(), directory))
-        claims = static_claims(unit, driver, claim_source)
-    return Claimant(
-        environment,
-        unit.name,
-        unit.kind,
-        claims,
-        location=unit.location,
-        sources=frozenset(source_identities),
-        namespace=claim_namespace(driver),
-        former_names=unit.former_names,
-    )
+def claim_problems(claimants: Iterable[Claimant], environments: Collection[str]) -> tuple[Diagnostic, ...]:
+    """Report the units of the given environments that claim the same resource as a unit of any environment."""
+    # Of two conflicting units, the later one gets the error, so the given environments must come last.
+    selected_last = sorted(claimants, key=lambda unit: unit.environment in environments)
+    found = (error.diagnostic for error in duplicate_errors(selected_last))
+    return tuple(problem for problem in found if problem.environment in environments)
 
 
 def has_claims(driver: Driver | None, spec: Data | None = None) -> bool:
@@ -115,9 +93,35 @@ def claim_namespace(driver: Driver | None) -> object:
     return getattr(type(driver), "claims", None)  # Such drivers share this method.
 
 
-def claim_problems(claimants: Iterable[Claimant], environments: Collection[str]) -> tuple[Diagnostic, ...]:
-    """Report the units of the given environments that claim the same resource as a unit of any environment."""
-    # Of two conflicting units, the later one gets the error, so the given environments must come last.
-    selected_last = sorted(claimants, key=lambda unit: unit.environment in environments)
-    found = (error.diagnostic for error in duplicate_errors(selected_last))
-    return tuple(problem for problem in found if problem.environment in environments)
+def _claimant(
+    project: Project,
+    directory: str,
+    tree: Callable[[], "SourceTree"],
+    environment: str,
+    unit: RenderedUnit,
+    driver: Driver,
+) -> Claimant:
+    """Ask the driver for a unit's claims, and give it the unit's source directories, such as a Terraform module."""
+    claims = None
+    # The path and a content digest of each directory. A teardown uses them to recognize a renamed unit.
+    source_identities = set[str]()
+    with suppress(NylError):  # An invalid unit's claims stay unknown.
+        # A source field with its own revision reads another commit, whose files are not in `tree`.
+        local_fields = [field for field in inputs_of(unit, driver).sources if field.revision is None]
+        # For example, `/source` -> (the tree, `infra/db`).
+        paths = {field.pointer: (tree(), rooted(directory, field.path)) for field in local_fields}
+        for source_tree, path in paths.values():
+            content_digest = digest(sorted(entry.oid for _, entry in source_tree.entries.under(path)))
+            source_identities |= {path, content_digest}
+        claim_source = ClaimSource(paths, project=lambda: project, project_directory=lambda: (tree(), directory))
+        claims = static_claims(unit, driver, claim_source)
+    return Claimant(
+        environment,
+        unit.name,
+        unit.kind,
+        claims,
+        location=unit.location,
+        sources=frozenset(source_identities),
+        namespace=claim_namespace(driver),
+        former_names=unit.former_names,
+    )

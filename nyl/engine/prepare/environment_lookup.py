@@ -1,4 +1,8 @@
-"""Find environments and previews by name."""
+"""Find the environments that a command names.
+
+For `nyl status -e dev -e pr-7`, `selected_environments` finds `dev` in the working tree. `pr-7` is not declared there,
+so it may be a preview, whose state stores its declaration. A preview that is found is added to the workspace.
+"""
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -18,9 +22,11 @@ from nyl.state.model.documents import PreviewRecord
 from nyl.state.store import StateStore
 
 
-def state_of(workspace: Workspace, name: str) -> StateStore:
-    """Open the state of a declared environment or a preview. Raises NYL-ENVIRONMENT-UNKNOWN."""
-    return States(workspace).store(environment_named(workspace, name))
+def selected_environments(workspace: Workspace, selection: Selection) -> tuple[Environment, ...]:
+    """Return the selected environments. A name that is not declared is looked up among the remote's previews."""
+    if unknown := [name for name in selection.names if name not in workspace.worktree.environments]:
+        _open_previews(workspace, unknown)
+    return select_environments(workspace.worktree.environments, workspace.worktree.groups, selection)
 
 
 def environment_named(workspace: Workspace, name: str) -> Environment:
@@ -38,6 +44,11 @@ def declared_environment(workspace: Workspace, name: str) -> Environment:
     return environment
 
 
+def state_of(workspace: Workspace, name: str) -> StateStore:
+    """Open the state of a declared environment or a preview. Raises NYL-ENVIRONMENT-UNKNOWN."""
+    return States(workspace).store(environment_named(workspace, name))
+
+
 @contextmanager
 def for_deletion(name: str, action: str) -> Iterator[None]:
     """Wrap a destructive command's lookup of an environment, so that its error never suggests another environment.
@@ -51,13 +62,6 @@ def for_deletion(name: str, action: str) -> Iterator[None]:
             raise
         fix = f"restore the declaration of {name}, {action}, then remove the declaration; or correct the name"
         raise NylError(Code.ENVIRONMENT_UNKNOWN, error.diagnostic.message, fix) from error
-
-
-def selected_environments(workspace: Workspace, selection: Selection) -> tuple[Environment, ...]:
-    """Return the selected environments. A name that is not declared is looked up among the remote's previews."""
-    if unknown := [name for name in selection.names if name not in workspace.worktree.environments]:
-        _open_previews(workspace, unknown)
-    return select_environments(workspace.worktree.environments, workspace.worktree.groups, selection)
 
 
 def preview_environment(name: str, record: PreviewRecord) -> Environment:

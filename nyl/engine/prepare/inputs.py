@@ -1,17 +1,11 @@
-"""Collect the files, sources and environment variable names that are included in execution keys.
+"""Hash a unit's input files, and record them with the sources and variable names that its execution key includes.
 
 A *source* is a commit from which a unit reads files. The run's source commit has the key MAIN. A spec field such as
-`source: {path: vpc, revision: v1}` adds another, whose key is the field's JSON pointer, `/source`. A unit's data passes
-through three stages:
+`source: {path: vpc, revision: v1}` adds another, whose key is the field's JSON pointer, `/source`.
 
-1. Declared (`UnitContents`): the driver's `Inputs` list globs such as `vpc/*.tf`, in groups called `InputFiles`. Each
-   group applies to one source, whose commit and file listing are a `Content`.
-2. Selected (`InputSelection`): `select_inputs` matches the globs, and lets the driver *discover* further files, such
-   as a local module that `main.tf` calls. A discovered file is *required* if the unit reads it, and *possible* if the
-   unit may read it.
-3. Hashed (`UnitInputs`): `InputReader.read` calls `select_inputs`, and adds each file's digest.
-
-Commands that analyze uncommitted files read them through `worktree_source_tree`.
+`InputReader.read` takes each unit's `UnitCommits`. It finds the files with `select_inputs`, hashes those of all units
+in one batch, and returns their `UnitInputs`. A Git LFS pointer cannot be an input. It is an error, or a warning if the
+driver only considers it *possible* that the unit reads the file.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -23,8 +17,8 @@ from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.structs import replace
-from nyl.engine.prepare.content import Content
-from nyl.engine.prepare.selected_inputs import InputSelection, _as_warning, _skipped_submodules, select_inputs
+from nyl.engine.prepare.content import CommitContent
+from nyl.engine.prepare.selected_inputs import InputSelection, select_inputs, skipped_submodules, untracked_warning
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.git.attributes import FilteredFiles
 from nyl.git.objects import ObjectReader
@@ -34,12 +28,12 @@ from nyl.units.inputs import Exclusion, Inputs
 from nyl.units.source_tree import SourceTree
 
 
-class UnitContents(Struct, frozen=True):
+class UnitCommits(Struct, frozen=True):
     """A validated unit with its declared inputs. `contents` has the commit of each source."""
 
     unit: CheckedUnit
     inputs: Inputs
-    contents: Mapping[str, Content]
+    contents: Mapping[str, CommitContent]
     records: Mapping[str, SourceRecord]
     """The commit, path and repository of each source other than MAIN, as nyl's state stores them."""
 
@@ -70,11 +64,8 @@ class InputReader:
         self._readers = readers
         self._trees: dict[tuple[object, str], SourceTree] = {}
 
-    def read(self, units: Iterable[UnitContents]) -> dict[str, UnitInputs]:
-        """Return each unit's inputs.
-
-        Raises NYL-SOURCE-INPUT for all unmatched globs, symlinks, submodules and LFS pointers together.
-        """
+    def read(self, units: Iterable[UnitCommits]) -> dict[str, UnitInputs]:
+        """Return each unit's inputs. Raises NYL-SOURCE-INPUT for all unmatched globs and unusable files together."""
         problems = Problems()
         selections: dict[str, InputSelection] = {}
         all_units = list(units)
@@ -98,16 +89,14 @@ class InputReader:
         problems.raise_any()
         return result
 
-    def tree(self, content: Content) -> SourceTree:
+    def tree(self, content: CommitContent) -> SourceTree:
         """Return a commit's files. Units share one tree per commit."""
         key = (content.repository, content.commit)
         if key not in self._trees:
             self._trees[key] = content.source_tree(self._readers[content.repository], self._cache)
         return self._trees[key]
 
-    def _digests(
-        self, units: Iterable[UnitContents], selections: Mapping[str, InputSelection]
-    ) -> dict[str, str | None]:
+    def _digests(self, units: Iterable[UnitCommits], selections: Mapping[str, InputSelection]) -> dict[str, str | None]:
         """Return SHA-256 digests by blob ID, with None for Git LFS pointers."""
         repository_by_oid = {
             file.oid: declared.contents[source].repository
@@ -139,7 +128,7 @@ def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceT
     ]
 
 
-def submodule_warnings(environment: str, units: Iterable[UnitContents]) -> Iterator[Diagnostic]:
+def submodule_warnings(environment: str, units: Iterable[UnitCommits]) -> Iterator[Diagnostic]:
     """Warn about globs that could match inside a submodule that is not an input."""
     for declared in units:
         for files in declared.inputs.files:
@@ -148,7 +137,7 @@ def submodule_warnings(environment: str, units: Iterable[UnitContents]) -> Itera
                 if files.submodules
                 else "commit those files directly to this repository, or narrow the path to exclude the submodule"
             )
-            for glob, missed in _skipped_submodules(files, declared.contents[files.source]):
+            for glob, missed in skipped_submodules(files, declared.contents[files.source]):
                 yield Diagnostic(
                     Code.SOURCE_INPUT,
                     f"The input path {glob} skips {', '.join(missed)}: changes in the submodule do not run the unit "
@@ -161,7 +150,7 @@ def submodule_warnings(environment: str, units: Iterable[UnitContents]) -> Itera
                 )
 
 
-def _unit_inputs(declared: UnitContents, selection: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
+def _unit_inputs(declared: UnitCommits, selection: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
     """Combine the selected files with their digests. Raises NYL-SOURCE-INPUT for a required Git LFS pointer."""
     hashed_files = []
     warnings = list(selection.warnings)
@@ -200,4 +189,4 @@ def _raise_or_warn_about_lfs(unit: CheckedUnit, selection: InputSelection, sourc
     error = NylError(Code.SOURCE_INPUT, message, "commit the file without Git LFS")
     if (source, path) not in selection.possible:
         raise error
-    return _as_warning(unit, error)
+    return untracked_warning(unit, error)

@@ -5,8 +5,6 @@ both and puts `shared` first. The command then calls `Invocation.prepare` to val
 
 The `Invocation` also has what the environments share while they run: the state stores, the policies, the worker threads
 and the *slots*, which are working directories that serve one unit at a time.
-
-A "promotion path" is a PromotionPath resource, which passes versions from one environment to the next.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -32,7 +30,7 @@ from nyl.engine.prepare.environment import (
     render_environment,
 )
 from nyl.engine.prepare.environment_lookup import selected_environments
-from nyl.engine.prepare.promotions import PromotionChangedError, earlier_stages, recorded_source, source_path
+from nyl.engine.prepare.promotions import PromotionChangedError, recorded_source, source_path, upstream_environments
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.source_projects import SourceProjects
 from nyl.engine.prepare.sources import Source, decide_source, promoted_source, watch_sources
@@ -219,7 +217,7 @@ class Invocation(Struct, dict=True):
 def _known_default_tips(remote: SourceRemote) -> list[str]:
     """Return the default branch's tips without fetching: from this command's fetches, or else from the clone."""
     ref = remote.default_pattern
-    if remote.is_embedded:  # There is no remote, or the command has --local.
+    if remote.reads_only_local_refs:
         local_tip = remote.objects.resolve(ref)
         return [local_tip] if local_tip else []
     return remote.fetched_tips([ref]) or remote.known_tips([ref])
@@ -315,7 +313,7 @@ def _choose_source(
     """
     if (proposal := choice.proposal) is not None:
         project = invocation.workspace.worktree
-        is_planned_before_promotion = planned_first_stage(project, environment, proposal.branch) is not None
+        is_planned_before_promotion = first_deployed_environment(project, environment, proposal.branch) is not None
         if is_planned_before_promotion or _follows(environment.source, proposal.branch):
             return Source(proposal.commit, is_proposal=True, proposal=proposal)
     if snapshot is not None:
@@ -327,7 +325,7 @@ def _choose_source(
     return decide_source(invocation.workspace, environment, choice.override)
 
 
-def planned_first_stage(project: Project, environment: Environment, branch: str | None) -> str | None:
+def first_deployed_environment(project: Project, environment: Environment, branch: str | None) -> str | None:
     """Return the environment that first deploys a pull request into `branch`, if that request also plans `environment`.
 
     Suppose that versions are promoted from dev to staging to prod. Pull requests plan prod if dev deploys `branch`, and
@@ -336,9 +334,9 @@ def planned_first_stage(project: Project, environment: Environment, branch: str 
     path = source_path(project, environment)
     if branch is None or path is None or not path.plan_pull_requests:
         return None
-    stages = earlier_stages(project, environment)
-    if stages and _follows(stages[0].source, branch):
-        return stages[0].name
+    upstream = upstream_environments(project, environment)
+    if upstream and _follows(upstream[0].source, branch):
+        return upstream[0].name
     return None
 
 

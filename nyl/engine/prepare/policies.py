@@ -7,7 +7,7 @@ branch. Otherwise, it is the tip of the default branch, if the checked-out commi
 Suppose that a policy selects the units labelled `tier: data`, and a pull request removes that label from `db`. Each
 commit's policies select by that commit's labels, so the base's policy still checks `db`.
 
-`PolicySet` loads and selects the policies, and `PolicyVersion.place` provides the files with which each program runs.
+`PolicySet` loads and selects the policies, and `PolicyVersion.checkouts` provides each program's files.
 Separately, `policy_problems` validates the declarations.
 """
 
@@ -24,7 +24,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.engine.model.policies import PolicyChanges
 from nyl.engine.prepare.checkouts import CheckoutRequest, SlotLayout, UnitCheckouts
-from nyl.engine.prepare.content import MAIN, Content
+from nyl.engine.prepare.content import MAIN, CommitContent
 from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.units import CheckedUnit
@@ -45,13 +45,13 @@ class PolicyVersion(Struct, frozen=True):
 
     policy: Policy
     project: Project
-    content: Content
+    content: CommitContent
     identity: str
     """A digest of the policy's name, spec and declared files."""
     origin: str
     """The commit's role in messages, such as "the base branch"."""
 
-    def place(self, workspace: Workspace) -> UnitCheckouts:
+    def checkouts(self, workspace: Workspace) -> UnitCheckouts:
         """Describe the directory in which the program runs. Raises NYL-SOURCE-INPUT.
 
         The directory has the policy's `files`, or the whole commit if that field is not set.
@@ -166,7 +166,7 @@ class PolicySet:
 
 
 def policy_problems(
-    project: Project, content: Content, units: Mapping[str, Collection[CheckedUnit]], *, is_complete: bool
+    project: Project, content: CommitContent, units: Mapping[str, Collection[CheckedUnit]], *, is_complete: bool
 ) -> Iterator[Diagnostic]:
     """Validate a project's policies. `units` has the units of each environment that is being validated.
 
@@ -227,7 +227,7 @@ def _labels(project: Project, environment: Environment, names: Collection[str], 
     return [unit.labels for unit in units if environment.selects(unit.labels)]
 
 
-def _declared_files(policy: Policy, content: Content) -> tuple[str, ...]:
+def _declared_files(policy: Policy, content: CommitContent) -> tuple[str, ...]:
     """Return the files that a policy lists. Raises NYL-SOURCE-INPUT if one of its globs matches no file."""
     for glob in policy.files or ():
         is_exclusion = content.excluded_by(glob) is not None  # such as `!*.md`
@@ -256,7 +256,7 @@ def _policies_at(workspace: Workspace, commit: str, origin: str) -> dict[str, Po
     }
 
 
-def _policy_digest(policy: Policy, content: Content) -> str:
+def _policy_digest(policy: Policy, content: CommitContent) -> str:
     entries = {path: content.entries[path] for path in content.selected_paths(policy.files or ())}
     return digest([policy.name, policy.spec, {path: [entry.mode, entry.oid] for path, entry in entries.items()}])
 

@@ -1,4 +1,8 @@
-"""Check the PromotionPaths."""
+"""Check a project's PromotionPaths without reading state.
+
+For a path from `dev` to `prod`, `path_errors` checks that both exist and that the units of `dev` provide its values.
+`source_errors` checks the path that `prod` names as its source, and `unused_path_warnings` finds one without effect.
+"""
 
 from collections.abc import Iterator, Set
 from functools import partial
@@ -31,11 +35,26 @@ def path_errors(project: Project, environments: Set[str], units_of: Renderings) 
         for field, name in ends.items():
             if name not in declared_ends:
                 fix = suggest(name, project.environments, "Environment")
-                yield _error(project, path, f"/{field}/environment", f"refers to unknown Environment {name}.", fix)
+                yield _spec_error(project, path, f"/{field}/environment", f"refers to unknown Environment {name}.", fix)
         if (units := units_of(path.from_environment)) is not None:
             yield from _selector_errors(project, path, units)
             yield from _evidence_errors(project, path, units)
     yield from _cycle_errors(project, environments)
+
+
+def source_errors(project: Project, environment: Environment) -> Iterator[NylError]:
+    """Yield an error if the environment's `source.fromPromotion` is not a path that leads to it."""
+    name = environment.source.promotion_path
+    incoming = [path.name for path in project.paths_to(environment.name)]
+    if name is None or name in incoming:
+        return
+    problem = f"refers to unknown PromotionPath {name}."
+    if path := project.promotion_paths.get(name):
+        problem = f"refers to PromotionPath {name}, which leads to {path.to_environment}."
+    fix = suggest(name, incoming, f"PromotionPath to {environment.name}")
+    yield _spec_error(project, environment, "/source/fromPromotion/path", problem, fix).about(
+        environment=environment.name
+    )
 
 
 def unused_path_warnings(project: Project, target: str, only: str | None = None) -> Iterator[Diagnostic]:
@@ -64,20 +83,7 @@ def unused_path_warnings(project: Project, target: str, only: str | None = None)
         )
 
 
-def source_errors(project: Project, environment: Environment) -> Iterator[NylError]:
-    """Yield an error if the environment's `source.fromPromotion` is not a path that leads to it."""
-    name = environment.source.promotion_path
-    incoming = [path.name for path in project.paths_to(environment.name)]
-    if name is None or name in incoming:
-        return
-    problem = f"refers to unknown PromotionPath {name}."
-    if path := project.promotion_paths.get(name):
-        problem = f"refers to PromotionPath {name}, which leads to {path.to_environment}."
-    fix = suggest(name, incoming, f"PromotionPath to {environment.name}")
-    yield _error(project, environment, "/source/fromPromotion/path", problem, fix).about(environment=environment.name)
-
-
-def _error(
+def _spec_error(
     project: Project,
     resource: PromotionPath | Environment,
     pointer: str,
@@ -97,18 +103,18 @@ def _selector_errors(project: Project, path: PromotionPath, units: KnownUnits) -
         output = selector.output
         if selector.unit not in units:
             problem = f"refers to {selector.unit}, which is not an enabled unit of Environment {path.from_environment}."
-            yield _error(project, path, f"{pointer}/unit", problem, suggest(selector.unit, units, "unit"))
+            yield _spec_error(project, path, f"{pointer}/unit", problem, suggest(selector.unit, units, "unit"))
         unit = units.get(selector.unit)
         if unit is None or output is None:
             continue
         if output not in unit.outputs:
             fix = did_you_mean(output, unit.outputs, f"add {output} to `spec.outputs` of {unit.name}")
             problem = f"refers to unknown output {output} of unit {unit.name}."
-            yield _error(project, path, f"{pointer}/output", problem, fix)
+            yield _spec_error(project, path, f"{pointer}/output", problem, fix)
         elif unit.outputs[output].sensitive:
             fix = "pass the value through the secrets provider; sensitive outputs cannot be promoted"
             problem = f"refers to sensitive output {output} of unit {unit.name}."
-            yield _error(project, path, f"{pointer}/output", problem, fix)
+            yield _spec_error(project, path, f"{pointer}/output", problem, fix)
 
 
 def _evidence_errors(project: Project, path: PromotionPath, units: KnownUnits) -> Iterator[NylError]:
@@ -116,7 +122,7 @@ def _evidence_errors(project: Project, path: PromotionPath, units: KnownUnits) -
     # A unit that failed to render may declare attestations.
     declares_any = source.attestations or any(unit is None or unit.attestations for unit in units.values())
     if path.evidence is EvidenceLevel.ATTESTED and not declares_any:
-        yield _error(
+        yield _spec_error(
             project,
             path,
             "/evidence",
@@ -134,4 +140,4 @@ def _cycle_errors(project: Project, environments: Set[str]) -> Iterator[NylError
         if not environments.isdisjoint(route):
             problem = f"creates a cycle of paths: {' → '.join(route)}."
             fix = f"remove or redirect PromotionPath {' or '.join(sorted(set(cycle)))}"
-            yield _error(project, paths[cycle[0]], "/to/environment", problem, fix)
+            yield _spec_error(project, paths[cycle[0]], "/to/environment", problem, fix)

@@ -1,4 +1,13 @@
-"""Check that a protected ref contains a commit."""
+"""Check that a source commit is on a *protected ref*, which keeps unreviewed code out of an environment.
+
+Those refs are `spec.protectedRefs`, or else the default branch. The check has two steps, to save a round trip:
+
+1. `require_reachable` accepts a commit that the clone's own `origin/main` contains, and notes it in the workspace's
+   `unconfirmed`. If the clone's refs lack the commit, it asks the remote at once.
+2. After the next fetch, `confirm_reachable` checks the noted commits again, because a force push may have removed one.
+
+A *pattern* is a full ref, a glob such as `refs/heads/release/*`, or `HEAD` for the remote's default branch.
+"""
 
 import shlex
 from collections.abc import Sequence
@@ -16,30 +25,8 @@ from nyl.git.remote.local import Offline
 from nyl.project.resources import Environment, EnvironmentSource
 
 
-def check_allowed_source(workspace: Workspace, environment: Environment, commit: str) -> None:
-    """Fetch a commit, and raise NYL-SOURCE-UNREACHABLE unless the environment may run from it."""
-    _fetch_allowed(SourceRemote(workspace), environment, commit)
-    confirm_reachable(workspace, environment)
-
-
-def confirm_reachable(workspace: Workspace, environment: Environment) -> None:
-    """Repeat the checks that relied on cached refs, which a force push outdates. Raises NYL-SOURCE-UNREACHABLE.
-
-    Fetching the state from the same remote has refreshed those refs, so this usually needs no round trip.
-    """
-    for commit, revisions in sorted(workspace.unconfirmed.pop(environment.name, ())):
-        remote = SourceRemote(workspace)
-        fetched_tips = remote.fetched_tips(_allowed_patterns(remote, environment, revisions))
-        if not is_ancestor(remote.repository, commit, fetched_tips):
-            _require_reachable_on_remote(remote, environment, commit, revisions)
-
-
-def _require_reachable(remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]) -> None:
-    """Raise NYL-SOURCE-UNREACHABLE unless a protected ref or one of `revisions` contains the commit.
-
-    `presumed_tips` are the clone's cached refs, which need no fetch. If they contain the commit, it is accepted for
-    now, and `confirm_reachable` later checks it against the `fetched_tips`.
-    """
+def require_reachable(remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]) -> None:
+    """Raise NYL-SOURCE-UNREACHABLE unless a protected ref or one of `revisions` contains the commit."""
     patterns = _allowed_patterns(remote, environment, revisions)
     if is_ancestor(remote.repository, commit, remote.presumed_tips(patterns)):
         remote.confirm_later(environment.name, commit, revisions, patterns)
@@ -47,17 +34,47 @@ def _require_reachable(remote: SourceRemote, environment: Environment, commit: s
         _require_reachable_on_remote(remote, environment, commit, revisions)
 
 
-def _allowed_patterns(remote: SourceRemote, environment: Environment, revisions: Sequence[str]) -> tuple[str, ...]:
-    return (*_protected_patterns(remote, environment), *map(_full_ref, revisions))
+def confirm_reachable(workspace: Workspace, environment: Environment) -> None:
+    """Take the second step, usually with the refs that came with the state. Raises NYL-SOURCE-UNREACHABLE."""
+    for commit, revisions in sorted(workspace.unconfirmed.pop(environment.name, ())):
+        remote = SourceRemote(workspace)
+        fetched_tips = remote.fetched_tips(_allowed_patterns(remote, environment, revisions))
+        if not is_ancestor(remote.repository, commit, fetched_tips):
+            _require_reachable_on_remote(remote, environment, commit, revisions)
 
 
-def _protected_patterns(remote: SourceRemote, environment: Environment) -> tuple[str, ...]:
+def check_allowed_source(workspace: Workspace, environment: Environment, commit: str) -> None:
+    """Fetch a commit and take both steps. Raises NYL-SOURCE-UNREACHABLE unless the environment may run from it."""
+    fetch_allowed_commit(SourceRemote(workspace), environment, commit)
+    confirm_reachable(workspace, environment)
+
+
+def fetch_allowed_commit(remote: SourceRemote, environment: Environment, commit: str) -> None:
+    """Fetch a commit, and take the first step unless the environment allows unprotected sources."""
+    if remote.objects.resolve(commit) is None and not environment.allow_unprotected_source:
+        fetch_nearby(remote.refs, commit, remote.presumed_tips(protected_patterns(remote, environment)))
+    if not remote.has_commit(commit):
+        raise NylError(
+            Code.SOURCE_UNREACHABLE,
+            f"Commit {commit} was not found in {remote.description}.",
+            f"push or fetch the commit, or promote another one to {environment.name}{IF_REWRITTEN}",
+            environment=environment.name,
+        )
+    if not environment.allow_unprotected_source:
+        require_reachable(remote, environment, commit, revisions=[])
+
+
+def protected_patterns(remote: SourceRemote, environment: Environment) -> tuple[str, ...]:
     """Return the full patterns of the protected refs, which default to the default branch."""
     if not remote.is_project:
         return ()
     if environment.protected_refs is None:
         return (remote.default_pattern,)
     return tuple(map(_full_ref, environment.protected_refs))
+
+
+def _allowed_patterns(remote: SourceRemote, environment: Environment, revisions: Sequence[str]) -> tuple[str, ...]:
+    return (*protected_patterns(remote, environment), *map(_full_ref, revisions))
 
 
 def _full_ref(pattern: str) -> str:
@@ -67,7 +84,7 @@ def _full_ref(pattern: str) -> str:
 def _require_reachable_on_remote(
     remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]
 ) -> None:
-    patterns = [*_protected_patterns(remote, environment), *(remote.revision_ref(name) for name in revisions)]
+    patterns = [*protected_patterns(remote, environment), *(remote.revision_ref(name) for name in revisions)]
     result = remote.search(commit, patterns)
     if result.is_reachable:
         return
@@ -94,7 +111,7 @@ def _unreachable_fix(remote: SourceRemote, environment: Environment, patterns: S
             f"push {branch} and make it the remote's default branch, "
             f"or add `protectedRefs: [{branch}]` to the spec of {environment.name}"
         )
-    push = "" if remote.is_embedded else " and push"
+    push = "" if remote.reads_only_local_refs else " and push"
     return (
         f"merge the commit into one of these refs{push}, choose another source, "
         f"or change `spec.protectedRefs` of {environment.name}"
@@ -115,17 +132,3 @@ def _plan_advice(remote: SourceRemote, environment: Environment, commit: str, pr
     branch = shlex.quote(base.removeprefix("refs/heads/"))
     plan = command("plan", environment.name, base=branch, local=isinstance(remote.refs, Offline))
     return Sentence("; to preview this branch, run ", plan)
-
-
-def _fetch_allowed(remote: SourceRemote, environment: Environment, commit: str) -> None:
-    if remote.objects.resolve(commit) is None and not environment.allow_unprotected_source:
-        fetch_nearby(remote.refs, commit, remote.presumed_tips(_protected_patterns(remote, environment)))
-    if not remote.has_commit(commit):
-        raise NylError(
-            Code.SOURCE_UNREACHABLE,
-            f"Commit {commit} was not found in {remote.description}.",
-            f"push or fetch the commit, or promote another one to {environment.name}{IF_REWRITTEN}",
-            environment=environment.name,
-        )
-    if not environment.allow_unprotected_source:
-        _require_reachable(remote, environment, commit, revisions=[])

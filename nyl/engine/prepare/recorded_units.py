@@ -2,7 +2,7 @@
 
 Suppose that `cache` was deployed from commit A, and commit B deletes it. Its teardown needs the spec and files of A.
 `RecordedUnits.read` takes the spec from the unit's desired document, without rendering templates, and the files from
-the recorded commits. A `Content` has the files of one commit.
+the recorded commits.
 
 A unit can need several commits, because a *source field* of its spec names a path that may be in another repository.
 Its contents are keyed by that field's JSON *pointer*, and `MAIN` is the key of the source commit:
@@ -24,8 +24,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
 from nyl.engine.prepare.checkouts import UnitCheckouts, plan_checkouts
-from nyl.engine.prepare.content import MAIN, Content
-from nyl.engine.prepare.inputs import InputReader, UnitContents
+from nyl.engine.prepare.content import MAIN, CommitContent
+from nyl.engine.prepare.inputs import InputReader, UnitCommits
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.unit_versions import SEARCH_DEPTH, UnitVersions
 from nyl.engine.prepare.units import CheckedUnit, declared_inputs, is_terraform
@@ -86,8 +86,8 @@ class RecordedUnits(Struct, dict=True):
     planned_commit: str | None = None
     """For a drift check, the commit that a plan would use. The units mask the outputs that it marks."""
     _remotes: dict[str | None, SourceRemote] = {}  # by URL
-    _contents: dict[tuple[str | None, str], Content] = {}  # by URL and commit
-    _substitutes: dict[tuple[str, str, str], Content] = {}  # by unit name, pointer and missing commit
+    _contents: dict[tuple[str | None, str], CommitContent] = {}  # by URL and commit
+    _substitutes: dict[tuple[str, str, str], CommitContent] = {}  # by unit name, pointer and missing commit
     _source_commit: str | None = None
     _readers: dict[object, ObjectReader] = {}  # by repository
     _edges: "dict[tuple[str, bool], ResourceEdges]" = {}  # by the arguments of `_edges_at`
@@ -145,7 +145,7 @@ class RecordedUnits(Struct, dict=True):
         unit = self._checked(document)
         # Find the input files, which determine what is checked out. `afterwards` omits those only an execution needs.
         inputs = declared_inputs(unit).afterwards
-        unit_contents = UnitContents(unit, inputs, self._contents_by_pointer(document, inputs), document.inputs.sources)
+        unit_contents = UnitCommits(unit, inputs, self._contents_by_pointer(document, inputs), document.inputs.sources)
         input_files_by_unit = self._input_reader.read([unit_contents])
         if is_terraform(unit.rendered):
             sensitive_names = self._sensitive_output_names(document, unit)
@@ -186,7 +186,7 @@ class RecordedUnits(Struct, dict=True):
             self._edges[commit, may_fetch] = ResourceEdges(sources)
         return self._edges[commit, may_fetch]
 
-    def _contents_by_pointer(self, document: DesiredUnit, inputs: Inputs) -> dict[str, Content]:
+    def _contents_by_pointer(self, document: DesiredUnit, inputs: Inputs) -> dict[str, CommitContent]:
         """Return the files of the source commit and of each source field, by pointer."""
         project_content = self._project_content(document)
         if inputs.needs_checkout:
@@ -199,7 +199,7 @@ class RecordedUnits(Struct, dict=True):
                 contents[field.pointer] = self._field_content(document, field, project_content)
         return contents
 
-    def _project_content(self, document: DesiredUnit) -> Content:
+    def _project_content(self, document: DesiredUnit) -> CommitContent:
         """Return the files of --source, or else those of the unit's recorded source commit or its substitute."""
         override = self.source_commit
         if override is not None:
@@ -215,7 +215,9 @@ class RecordedUnits(Struct, dict=True):
         search_substitutes = partial(self._project_substitutes, document)
         return self._content_or_substitute(document, MAIN, url=None, commit=commit, search=search_substitutes)
 
-    def _field_content(self, document: DesiredUnit, field: SourceField, project_content: Content) -> Content:
+    def _field_content(
+        self, document: DesiredUnit, field: SourceField, project_content: CommitContent
+    ) -> CommitContent:
         record = document.inputs.sources[field.pointer]
         search_substitutes = partial(self._field_substitutes, document, field, project_content)
         return self._content_or_substitute(
@@ -223,8 +225,13 @@ class RecordedUnits(Struct, dict=True):
         )
 
     def _content_or_substitute(
-        self, document: DesiredUnit, pointer: str, url: str | None, commit: str, search: Callable[[], Iterator[Content]]
-    ) -> Content:
+        self,
+        document: DesiredUnit,
+        pointer: str,
+        url: str | None,
+        commit: str,
+        search: Callable[[], Iterator[CommitContent]],
+    ) -> CommitContent:
         """Return a recorded commit's files, or else the first result of `search`. Raises NYL-SOURCE-MISSING."""
         key = (document.unit.name, pointer, commit)
         if key in self._substitutes:
@@ -237,7 +244,7 @@ class RecordedUnits(Struct, dict=True):
                 raise
         return self._substitutes.setdefault(key, substitute)
 
-    def _project_substitutes(self, document: DesiredUnit) -> Iterator[Content]:
+    def _project_substitutes(self, document: DesiredUnit) -> Iterator[CommitContent]:
         """Yield the commits that the environment may run from, and that have the unit's recorded spec and files."""
         for commit in self._versions.commits_with_spec(document):
             content = self._content(None, commit)
@@ -249,8 +256,8 @@ class RecordedUnits(Struct, dict=True):
                 yield content
 
     def _field_substitutes(
-        self, document: DesiredUnit, field: SourceField, project_content: Content
-    ) -> Iterator[Content]:
+        self, document: DesiredUnit, field: SourceField, project_content: CommitContent
+    ) -> Iterator[CommitContent]:
         """If a source field has a `revision`, yield its recent commits that have the field's recorded files."""
         if field.revision is None:
             return
@@ -262,14 +269,14 @@ class RecordedUnits(Struct, dict=True):
                 yield content
 
     def _has_recorded_files(
-        self, document: DesiredUnit, contents: Mapping[str, Content], pointers: Collection[str]
+        self, document: DesiredUnit, contents: Mapping[str, CommitContent], pointers: Collection[str]
     ) -> bool:
         """Return whether `contents` has exactly the unit's recorded input files, comparing only those of `pointers`."""
         unit = self._checked(document)
         declared = declared_inputs(unit)
         inputs = replace(declared, files=tuple(files for files in declared.files if files.source in pointers))
         with suppress(NylError):  # a glob without matches
-            found = self._input_reader.read([UnitContents(unit, inputs, contents, records={})])[unit.name].record
+            found = self._input_reader.read([UnitCommits(unit, inputs, contents, records={})])[unit.name].record
             return _has_same_files(document.inputs, found, pointers)
         return False
 
@@ -277,7 +284,7 @@ class RecordedUnits(Struct, dict=True):
         driver = self.workspace.kinds.driver(document.unit.api_version, document.unit.kind)
         return as_checked(document, driver, self.workspace)
 
-    def _content(self, url: str | None, commit: str) -> Content:
+    def _content(self, url: str | None, commit: str) -> CommitContent:
         if (url, commit) not in self._contents:
             remote = self._remote(url)
             remote.revision(commit)  # fetches the commit, or raises NYL-SOURCE-MISSING

@@ -25,7 +25,7 @@ from functools import cached_property
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.content import Content
+from nyl.engine.prepare.content import CommitContent
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.deepening import deepening, fetch_commit
 from nyl.git.history import Reachability, fetch_nearby, is_ancestor, last_shared_commits, search_history
@@ -85,14 +85,14 @@ class SourceRemote:
             self.refs = Offline(self.refs, is_mirror=url is not None)
         self.repository = self.refs.repository
         self._unwatched_tips: dict[str, str | None] = {}
-        self._contents: dict[str, Content] = {}
+        self._contents: dict[str, CommitContent] = {}
 
     @cached_property
     def objects(self) -> ObjectReader:
         """The repository's object reader."""
         return self._workspace.objects if self.is_project else ObjectReader(self.repository)
 
-    def content(self, commit: str) -> Content:
+    def content(self, commit: str) -> CommitContent:
         """Return a fetched commit's files. Raises NYL-PATH-REFUSED like `Workspace.content`."""
         workspace = self._workspace
         if self._url is None:
@@ -100,7 +100,7 @@ class SourceRemote:
         if commit not in self._contents:
             other = (self.repository, self._url)
             clones = Clones(workspace.repository, workspace.cache_folder, offline=workspace.is_local, other=other)
-            self._contents[commit] = Content(self.repository, commit, "", self.objects.tree(commit), clones)
+            self._contents[commit] = CommitContent(self.repository, commit, "", self.objects.tree(commit), clones)
         return self._contents[commit]
 
     @property
@@ -109,7 +109,7 @@ class SourceRemote:
         return self.refs.description
 
     @property
-    def is_embedded(self) -> bool:
+    def reads_only_local_refs(self) -> bool:
         """Whether only local refs are read, because there is no remote or the command has --local."""
         return isinstance(self.refs, EmbeddedRemote)
 
@@ -212,7 +212,7 @@ class SourceRemote:
         The later check, `confirm_reachable`, then rejects it, unless it is on another protected ref or on a
         branch or tag in `revisions`. `patterns` lists all these refs, and is added to the next fetch.
         """
-        if not self.is_embedded:
+        if not self.reads_only_local_refs:
             self._workspace.unconfirmed.setdefault(environment, set()).add((commit, tuple(revisions)))
             self.watch(patterns)
 
@@ -232,14 +232,14 @@ class SourceRemote:
         return {ref: tip for ref in refs if (tip := fetched[ref])}
 
     def current_tips(self, *refs: str, as_of: str | None = None) -> list[str]:
-        """Fetch these refs again and return their commits. With `is_embedded`, return their `known_tips` instead.
+        """Fetch these refs again and return their commits, or their `known_tips` if only local refs are read.
 
         Suppose that `main` was fetched first, and nyl's state later. The state may then record a deployed commit that
         is newer than the fetched tip. Pass the state's commit as `as_of` to fetch again only if that is possible: the
         fetch is skipped if every ref was fetched together with that commit, or after it.
         """
         fetched_with = self._workspace.watched_refs.fetched_with  # ref -> the commits that its tip is as recent as
-        if self.is_embedded:
+        if self.reads_only_local_refs:
             tips = self.known_tips(refs)
         elif all(as_of in fetched_with.get(ref, ()) for ref in refs):
             tips = self.fetched_tips(refs)
@@ -303,10 +303,10 @@ class SourceRemote:
     def default_pattern(self) -> str:
         """The pattern for the default branch: `HEAD`, which the remote resolves.
 
-        If no remote can be asked (`is_embedded`), it is the full ref of the first of these that exists: the default
+        If only local refs are read, it is the full ref of the first of these that exists: the default
         branch that `git clone` recorded (only with --local), init.defaultBranch, `main`, and the current branch.
         """
-        if not self.is_embedded:
+        if not self.reads_only_local_refs:
             return _DEFAULT_BRANCH
         recorded_by_clone = self.refs.remote_default() if isinstance(self.refs, Offline) else None
         if recorded_by_clone is not None:

@@ -1,4 +1,8 @@
-"""Read a unit's renames from Git history."""
+"""Find the other names that a recorded unit has had, in commits that an environment may have skipped.
+
+Suppose that `db` is deployed. One commit renames it to `sql` with `movedFrom: db`, and the next removes that field.
+Only the commit in between shows that both are one unit. `RenameHistory` reads it, and returns `{"db", "sql"}`.
+"""
 
 from collections.abc import Iterator
 from contextlib import suppress

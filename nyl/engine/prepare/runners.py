@@ -1,4 +1,4 @@
-"""Identify the CI job or the user that runs nyl."""
+"""Identify the *runner*: the CI job that runs nyl, by its URL, or else the user, as in `user@host`."""
 
 import os
 from collections.abc import Iterable, Mapping
@@ -34,14 +34,10 @@ def ci_run(environ: Mapping[str, str]) -> str | None:
 
 def runner_name(environ: Mapping[str, str]) -> str:
     """Return the CI attempt's URL or `user@host`, with unprintable characters replaced."""
-    return "".join(character if character.isprintable() else "?" for character in _runner(environ))
+    return "".join(character if character.isprintable() else "?" for character in _url_or_user(environ))
 
 
-def _first_value(environ: Mapping[str, str], names: Iterable[str]) -> str | None:
-    return next((environ[name] for name in names if environ.get(name)), None)
-
-
-def _runner(environ: Mapping[str, str]) -> str:
+def _url_or_user(environ: Mapping[str, str]) -> str:
     if environ.get("GITHUB_ACTIONS") == "true" and environ.get("GITHUB_RUN_ID"):
         server = environ.get("GITHUB_SERVER_URL", "")
         repository = environ.get("GITHUB_REPOSITORY", "")
@@ -50,3 +46,7 @@ def _runner(environ: Mapping[str, str]) -> str:
         return f"{server}/{repository}/actions/runs/{run}/attempts/{attempt}"
     user = environ.get("USER") or environ.get("LOGNAME") or "unknown"
     return f"{user}@{os.uname().nodename or 'localhost'}"
+
+
+def _first_value(environ: Mapping[str, str], names: Iterable[str]) -> str | None:
+    return next((environ[name] for name in names if environ.get(name)), None)

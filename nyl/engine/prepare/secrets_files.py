@@ -218,7 +218,7 @@ class SecretsFile:
 
     def _read_tips(self, *refs: str) -> dict[str, str]:
         remote = self._remote
-        if remote.is_embedded:  # Without a remote, or with --local, use every tip that the clone has for a ref.
+        if remote.reads_only_local_refs:  # Use every tip that the clone has for a ref.
             return {tip: ref for ref in refs for tip in remote.known_tips([ref])}
         return {tip: ref for ref, tip in remote.tips(*refs).items()}
 

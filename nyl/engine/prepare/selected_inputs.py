@@ -1,4 +1,11 @@
-"""Select a unit's input files."""
+"""Select the files that a unit reads, without hashing them.
+
+A driver declares groups of globs (`InputFiles`), such as `vpc/*.tf`. Each group applies to one *source*: the run's
+source commit, whose key is MAIN, or the commit of a spec field, whose key is a JSON pointer such as `/source`.
+
+`select_inputs` first matches the globs. It then lets the driver *discover* further files, such as a local module that
+`main.tf` calls. A discovered file is *required* if the unit reads it, and *possible* if the unit may read it.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
@@ -8,7 +15,7 @@ from msgspec import Struct, field
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
-from nyl.engine.prepare.content import MAIN, Content, MatchedFile
+from nyl.engine.prepare.content import MAIN, CommitContent, MatchedFile
 from nyl.engine.prepare.units import CheckedUnit, call_driver_hook
 from nyl.units.ignoring import IgnoreFileInvalid, IgnoreRules, ignore_rules
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs, Exclusion, InputFiles, Inputs
@@ -39,7 +46,10 @@ class InputSelection(Struct):
 
 
 def select_inputs(
-    unit: CheckedUnit, inputs: Inputs, contents: Mapping[str, Content], tree_of: Callable[[Content], SourceTree]
+    unit: CheckedUnit,
+    inputs: Inputs,
+    contents: Mapping[str, CommitContent],
+    tree_of: Callable[[CommitContent], SourceTree],
 ) -> InputSelection:
     """Select a unit's input files. Raises NYL-SOURCE-INPUT for an unmatched glob or an unusable file."""
     selection = InputSelection(is_private=inputs.private)
@@ -71,29 +81,8 @@ def select_inputs(
     return selection
 
 
-def _as_warning(unit: CheckedUnit, error: NylError) -> Diagnostic:
-    """Report an unusable input without stopping the unit."""
-    return replace(unit.located(error).diagnostic, code=Code.INPUT_UNTRACKED, severity=Severity.WARNING)
-
-
-def _lists_directories(files: InputFiles) -> bool:
-    """Return whether the globs are literal directories, such as an image's build context.
-
-    That is the case if `files.ignore` names ignore files, such as .dockerignore. The first one that exists applies.
-    """
-    return bool(files.ignore)
-
-
-def _excluded_paths(content: Content, globs: Iterable[str]) -> frozenset[str]:
-    """Return the paths that the `!` globs exclude."""
-    excluded: set[str] = set()
-    for glob in globs:
-        excluded.update(content.excluded_by(glob) or ())
-    return frozenset(excluded)
-
-
 def _match_globs(
-    files: InputFiles, content: Content, tree: SourceTree, ignore_file: MatchedFile | None
+    files: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None
 ) -> dict[str, tuple[MatchedFile, ...]]:
     """Return each glob's files, without those that a later `!` glob excludes."""
     matches: dict[str, tuple[MatchedFile, ...]] = {}
@@ -115,7 +104,7 @@ def _match_globs(
 
 
 def _match_glob(
-    glob: str, files: InputFiles, content: Content, tree: SourceTree, ignore_file: MatchedFile | None
+    glob: str, files: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None
 ) -> tuple[MatchedFile, ...]:
     if _lists_directories(files):
         rules = _ignore_rules(tree, ignore_file)
@@ -142,13 +131,10 @@ def _add_discovered(
     selection: InputSelection,
     unit: CheckedUnit,
     files: InputFiles,
-    contents: Mapping[str, Content],
+    contents: Mapping[str, CommitContent],
     found: DiscoveredInputs,
 ) -> None:
-    """Add the files that the driver has discovered to `selection`.
-
-    A path that cannot be an input raises an error if it is `required`, and is a warning if it is only `possible`.
-    """
+    """Add discovered files to `selection`. An unusable one is an error if it is required, and otherwise a warning."""
     selection.has_outside_inputs |= found.has_outside_inputs
     selection.exclusion = selection.exclusion or found.exclusion
     source = files.source
@@ -164,13 +150,13 @@ def _add_discovered(
             selection.by_source[source][path] = content.file(path, files.submodules)
         elif files.submodules and path in content.entries.submodules:
             # Earlier nyl versions left such a submodule out of the key, so adding it would run the unit again.
-            selection.warnings.append(_as_warning(unit, _untracked_submodule(path)))
+            selection.warnings.append(untracked_warning(unit, _untracked_submodule(path)))
         else:
             selection.possible.add((source, path))
             try:
                 selection.by_source[source][path] = content.file(path)
             except NylError as error:
-                selection.warnings.append(_as_warning(unit, error))
+                selection.warnings.append(untracked_warning(unit, error))
     selection.unused.update((source, path) for path in found.unused)
     if found.full_checkout:
         selection.is_private = False
@@ -180,18 +166,40 @@ def _add_discovered(
     )
 
 
-def _untracked_submodule(path: str) -> NylError:
-    return NylError(
-        Code.SOURCE_INPUT,
-        f"The unit may read the submodule {path}, but changes in it do not run the unit again.",
-        "add the submodule's path to `spec.files`",
-    )
-
-
-def _skipped_submodules(files: InputFiles, content: Content) -> Iterator[tuple[str, list[str]]]:
+def skipped_submodules(files: InputFiles, content: CommitContent) -> Iterator[tuple[str, list[str]]]:
+    """Yield each glob that could match inside submodules which are neither selected nor excluded, with their paths."""
     if _lists_directories(files) or not content.entries.submodules:
         return
     selected_or_excluded = content.selected_paths(files.globs) | _excluded_paths(content, files.globs)
     for glob in files.globs:
         if missed := [path for path in content.reached_submodules(glob) if path not in selected_or_excluded]:
             yield glob, missed
+
+
+def untracked_warning(unit: CheckedUnit, error: NylError) -> Diagnostic:
+    """Report an unusable input without stopping the unit."""
+    return replace(unit.located(error).diagnostic, code=Code.INPUT_UNTRACKED, severity=Severity.WARNING)
+
+
+def _lists_directories(files: InputFiles) -> bool:
+    """Return whether the globs are literal directories, such as an image's build context.
+
+    That is the case if `files.ignore` names ignore files, such as .dockerignore. The first one that exists applies.
+    """
+    return bool(files.ignore)
+
+
+def _excluded_paths(content: CommitContent, globs: Iterable[str]) -> frozenset[str]:
+    """Return the paths that the `!` globs exclude."""
+    excluded: set[str] = set()
+    for glob in globs:
+        excluded.update(content.excluded_by(glob) or ())
+    return frozenset(excluded)
+
+
+def _untracked_submodule(path: str) -> NylError:
+    return NylError(
+        Code.SOURCE_INPUT,
+        f"The unit may read the submodule {path}, but changes in it do not run the unit again.",
+        "add the submodule's path to `spec.files`",
+    )

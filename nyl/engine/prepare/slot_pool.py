@@ -1,4 +1,9 @@
-"""Provide the working directories in which units run."""
+"""Provide the *slots* in which units run: working directories that serve one unit at a time, and keep their checkouts.
+
+A command opens one `slot_pool`. To run a unit, it takes a free slot with `SlotPool.slot`, and `Slot.prepare` resets
+that slot to the unit's checkouts. There is one for each commit that the unit reads, and `MAIN` is the key of the source
+commit. A checkout is a clone, or is *partial*, with only some paths and no `.git`.
+"""
 
 import os
 import queue
@@ -44,26 +49,29 @@ class Slot(Struct):
     folder: Path
     environ: Mapping[str, str]
     checkouts: "dict[tuple[int, Path, bool], CheckoutSlot]" = {}
+    """The checkouts that earlier units have left, by `_checkout_key`."""
 
     def prepare(
-        self, place: UnitCheckouts, *, all_submodules: bool = True, check_filters: bool = True
+        self, unit_checkouts: UnitCheckouts, *, all_submodules: bool = True, check_filters: bool = True
     ) -> dict[str, Path]:
-        """Reset the slot to a unit's checkouts, `place`. Return the directory to which each source's paths refer.
+        """Reset the slot to a unit's checkouts. Return the directory to which each source's paths refer.
 
         Without `all_submodules`, only the submodules among the unit's inputs are checked out. With `check_filters`,
         raises NYL-SOURCE-INPUT if an input file is encrypted.
         """
-        requests = enumerate(place.layout.requests)
+        requests = enumerate(unit_checkouts.layout.requests)
         roots = [self._checkout(index, request, all_submodules, check_filters) for index, request in requests]
-        return {source: roots[index] / place.contents[source].folder for source, index in place.layout.places.items()}
+        index_by_source = unit_checkouts.layout.places
+        contents = unit_checkouts.contents
+        return {source: roots[index] / contents[source].folder for source, index in index_by_source.items()}
 
-    def watch_reads(self, place: UnitCheckouts) -> "Watch | None":
+    def watch_reads(self, unit_checkouts: UnitCheckouts) -> "Watch | None":
         """Record which files are read in the prepared checkout of the source commit, until its next reset.
 
         Return None if the files cannot be watched. The slot closes the watch.
         """
-        index = place.layout.places[MAIN]
-        return self.checkouts[_checkout_key(index, place.layout.requests[index])].watch_reads()
+        index = unit_checkouts.layout.places[MAIN]
+        return self.checkouts[_checkout_key(index, unit_checkouts.layout.requests[index])].watch_reads()
 
     def free_space(self) -> None:
         """Remove the checkouts if the disk is nearly full, so that the unit's result can be recorded."""

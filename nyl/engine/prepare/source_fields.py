@@ -1,4 +1,9 @@
-"""Find the commits that a unit reads."""
+"""Find the commits from which a unit reads its files.
+
+A *source field* of a spec names a path, and optionally a repository and a revision. For a unit with
+`source: {path: vpc, revision: v1}`, `UnitSources.contents` returns two commits: the run's source commit under the key
+`MAIN`, and that of `v1` under the field's JSON pointer, `/source`. A field without a revision uses the source commit.
+"""
 
 from collections.abc import Mapping
 from functools import cached_property
@@ -9,12 +14,12 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.pointers import field_path
 from nyl.core.structs import replace
-from nyl.engine.prepare.content import MAIN, Content
-from nyl.engine.prepare.inputs import UnitContents
-from nyl.engine.prepare.protected_refs import _require_reachable
+from nyl.engine.prepare.content import MAIN, CommitContent
+from nyl.engine.prepare.inputs import UnitCommits
+from nyl.engine.prepare.protected_refs import require_reachable
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.uncommitted_changes import _needs_commit
+from nyl.engine.prepare.uncommitted_changes import commit_required_error
 from nyl.engine.prepare.units import CheckedUnit, declared_inputs
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.resources import Environment, GitRepository, named_repository
@@ -23,28 +28,25 @@ from nyl.units.inputs import SourceField
 
 
 class UnitSources(Struct, dict=True):
-    """Finds the files of one environment's units, fetching each repository and revision once.
-
-    A `SourceField` of a unit's spec names a path, and optionally a repository and a revision. By default, the path is
-    in the run's source commit, `source`. A URL of None stands for the project's repository.
-    """
+    """Finds the files of one environment's units, fetching each repository and revision once."""
 
     workspace: Workspace
     environment: Environment
     source: Source
     repositories: Mapping[str, GitRepository]
     remotes: dict[str | None, SourceRemote] = {}
+    """By URL, which is None for the project's repository."""
     _commits: dict[tuple[str | None, str, str | None], str] = {}
 
-    def contents(self, unit: CheckedUnit) -> UnitContents:
-        """Return the files of the source commit, under the key `MAIN`, and those of each of a unit's source fields.
+    def contents(self, unit: CheckedUnit) -> UnitCommits:
+        """Return the files of the source commit, and those of each of a unit's source fields.
 
-        Raises NYL-WORKTREE-REFUSED if the unit needs a commit, but the run uses a snapshot.
+        Raises NYL-WORKTREE-REFUSED if the unit needs a commit, but the run has --worktree.
         """
         inputs = declared_inputs(unit)
         if self.source.snapshot is not None:
             if inputs.requires_commit:
-                raise _needs_commit(unit.rendered)
+                raise commit_required_error(unit.rendered)
             # A snapshot does not contain the files of submodules.
             inputs = replace(inputs, files=tuple(replace(files, submodules=False) for files in inputs.files))
         contents = {MAIN: self._source_commit_files}
@@ -54,13 +56,13 @@ class UnitSources(Struct, dict=True):
             content = self.content(url, field)
             contents[field.pointer] = content
             records[field.pointer] = SourceRecord(content.commit, content.rooted(field.path), url)
-        return UnitContents(unit, inputs, contents, records)
+        return UnitCommits(unit, inputs, contents, records)
 
     @cached_property
-    def _source_commit_files(self) -> Content:
+    def _source_commit_files(self) -> CommitContent:
         return self.workspace.content(self.source.commit)
 
-    def content(self, url: str | None, source: SourceField) -> Content:
+    def content(self, url: str | None, source: SourceField) -> CommitContent:
         """Return the files of a source field, whose repository is `url`. Raises NylError if they are unavailable."""
         if url is None and source.revision is None:
             return self._source_commit_files
@@ -104,4 +106,4 @@ def _check_unit_pin(environment: Environment, remote: SourceRemote, commit: str,
 
     In the project's repository, a protected ref also suffices.
     """
-    _require_reachable(remote, environment, commit, [revision])
+    require_reachable(remote, environment, commit, [revision])

@@ -1,4 +1,11 @@
-"""Provide drivers with the project at a commit."""
+"""Give drivers the whole project at a commit, and share what they open for the rest of the command.
+
+A KubernetesPublication renders manifests in a `RenderSession`, and pushes them to the Git branch that a `Publication`
+describes. Its driver does both through the `SourceProject` that `SourceProjects.at` returns. That is a set of
+callbacks, which `_create_project` binds to the private methods after it. Those import the Kubernetes code lazily.
+
+Charts may be downloaded with secrets. `secrets_from` names their environment, or is None for shared secrets.
+"""
 
 from contextlib import suppress
 from functools import partial
@@ -22,12 +29,7 @@ if TYPE_CHECKING:
 
 
 class SourceProjects:
-    """Provides drivers with the project at a commit, and shares what they open for the rest of the command.
-
-    A unit that *publishes* Kubernetes manifests renders them in a `RenderSession`, and pushes them to the Git branch
-    that a `Publication` describes. Its driver does both through the `SourceProject` that `at` returns. That is a set
-    of callbacks, most of which are private methods of this class. `author` defaults to the Git identity.
-    """
+    """One command's `SourceProject`s. `author` writes their commits, and defaults to the Git identity."""
 
     def __init__(self, workspace: Workspace, author: Identity | None = None) -> None:
         self._workspace = workspace
@@ -41,17 +43,13 @@ class SourceProjects:
 
     def at(self, commit: str, environment: str | None = None) -> SourceProject:
         """Return the project at a commit, which is loaded lazily. It downloads charts with an environment's secrets."""
-        # A *scope* is the name of the environment whose secrets apply, or None if all environments share theirs.
         key = (commit, secrets_scope(self._workspace, environment))
         if key not in self._projects:
             self._projects[key] = self._create_project(*key)
         return self._projects[key]
 
     def resource_edges(self, project: Project, commit: str) -> "ResourceEdges":
-        """Return the object that infers dependencies from remote states at a commit.
-
-        All environments at the commit share it, because a unit may read the Terraform state of any of them.
-        """
+        """Return a commit's inferred dependencies. Its environments share them, as a unit may read any one's state."""
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
@@ -68,10 +66,10 @@ class SourceProjects:
             with suppress(OSError):
                 session.close()
 
-    def _create_project(self, commit: str, scope: str | None) -> SourceProject:
+    def _create_project(self, commit: str, secrets_from: str | None) -> SourceProject:
         return SourceProject(
             open_project=partial(self._workspace.project_at, commit),
-            open_session=partial(self._open_session, commit, scope),
+            open_session=partial(self._open_session, commit, secrets_from),
             open_publication=self._open_publication,
             open_tree=partial(self._workspace.tree_at, commit),
             cache=self._workspace.cache,
@@ -82,26 +80,27 @@ class SourceProjects:
             exclusively=self._branch_lock,
             check_project=self._check_project,
             clock=self._workspace.clock,
-            checked_out=partial(self._checked_out_project, scope),
+            checked_out=partial(self._checked_out_project, secrets_from),
             peek_publication=self._peek_publication,
         )
 
-    def _checked_out_project(self, scope: str | None) -> SourceProject | None:
+    def _checked_out_project(self, secrets_from: str | None) -> SourceProject | None:
         head = self._workspace.head
-        return None if head is None else self.at(head, scope)
+        return None if head is None else self.at(head, secrets_from)
 
-    def _open_session(self, commit: str, scope: str | None) -> "RenderSession":
+    def _open_session(self, commit: str, secrets_from: str | None) -> "RenderSession":
         from nyl.engine.prepare.publications import commit_session
         from nyl.kubernetes.declared.session import RenderOptions
 
         with self._sessions_lock:  # parallel units call this concurrently
             if not self._workspace.project_at(commit).config.helm_repositories:
-                scope = None  # No chart needs a secret, so all environments can share one session.
-            if (commit, scope) not in self._sessions:
+                secrets_from = None  # No chart needs a secret, so all environments can share one session.
+            if (commit, secrets_from) not in self._sessions:
                 options = RenderOptions(offline=self._workspace.is_local)
                 session = commit_session(self._workspace, commit, options, self._open_carry_files())
-                self._sessions[commit, scope] = replace(session, secrets=project_secrets(self._workspace, scope))
-            return self._sessions[commit, scope]
+                secrets = project_secrets(self._workspace, secrets_from)
+                self._sessions[commit, secrets_from] = replace(session, secrets=secrets)
+            return self._sessions[commit, secrets_from]
 
     def _open_carry_files(self) -> "CarryFiles":
         """Return the reader of *carry files*: untracked build outputs that a render reads from the working tree."""

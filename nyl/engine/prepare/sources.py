@@ -1,28 +1,18 @@
-"""Select the commits that an environment and its units run from.
+"""Select an environment's source commit, and find the newer commits of its branch.
 
-Suppose that `prod` has `source: {revision: stable}`. `decide_source` fetches the tip of `stable`, and checks that one
-of the environment's "protected refs" contains it, which keeps unreviewed code out. Those are `spec.protectedRefs`, or
-else the default branch. See docs/concepts/how-nyl-works.md. A run calls:
+Suppose that `prod` has `source: {revision: stable}`. `watch_sources` adds `stable` to the command's first fetch, so
+that one fetch serves all environments. `decide_source` then returns its *tip*, the commit that it points to:
 
-1. `watch_sources`. To *watch* a ref is to add it to the next fetch, so that one fetch serves all environments.
-2. `decide_source` or `promoted_source`, which may accept a commit by the refs that the clone already has.
-3. `UnitSources`, for the spec fields that name a path or another revision, such as a Terraform unit's `source`.
-4. `confirm_reachable`, after it has read the state. This repeats the check of step 2 with the fetched refs.
+| The environment has | Source commit | Must be on |
+| --- | --- | --- |
+| --source | That revision | A protected ref |
+| `spec.source.commit` and `revision` | That commit | That revision or a protected ref |
+| Only one of those fields | That commit or revision | A protected ref |
+| `fromPromotion` (`promoted_source`) | The promoted commit | A protected ref |
+| None of these | HEAD | A protected ref |
 
-A ref's *tip* is the commit that it points to. `SourceRemote` reads tips in several ways:
-
-    presumed_tips   from the clone, without a fetch, so they may be outdated
-    fetched_tips    only those that this command has already fetched
-    current_tips    fetched again if necessary
-    matching_tips   listed for a glob such as `release/*`, which cannot be watched
-
-Other functions are separate from these steps:
-
-* `newer_tips` finds the tips to which the source commit's branch has moved on.
-* `allowed_tips` and `check_allowed_source` tell which other commits an environment may run from.
-* `as_squashed` returns the commit that a squash merge of a pull request would create.
-* `uncommitted_notice` warns a run from HEAD about uncommitted changes that would affect it. With --worktree, a run
-  deploys those changes as a temporary commit, the *snapshot*. See `check_snapshot_source` and `snapshot_notice`.
+The *protected refs* are `spec.protectedRefs`, or else the default branch. `allowUnprotectedSource` turns their check
+off, except in the second row. During a run, `newer_tips` tells whether the commit's branch has moved on.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -34,7 +24,12 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.requests import Proposal
-from nyl.engine.prepare.protected_refs import _fetch_allowed, _protected_patterns, _require_reachable, confirm_reachable
+from nyl.engine.prepare.protected_refs import (
+    confirm_reachable,
+    fetch_allowed_commit,
+    protected_patterns,
+    require_reachable,
+)
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.history import precedes
@@ -88,11 +83,23 @@ class Source(Struct, frozen=True):
         return {name: value for name, value in fields.items() if value is not None}
 
 
-def decide_source(workspace: Workspace, environment: Environment, override: str | None) -> Source:
-    """Select and check the source commit: --source (`override`), or else `spec.source`, or else HEAD.
+def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> None:
+    """Add the refs that select and protect the environments' source commits to the first fetch."""
+    remote = SourceRemote(workspace)
+    if remote.reads_only_local_refs:
+        return
+    if workspace.config.secrets.uses_sops:
+        remote.watch([remote.default_pattern, *remote.branch_names])  # `SecretsFile` looks there for newer secrets
+    for environment in environments:
+        revision = environment.source.revision
+        remote.watch(() if environment.allow_unprotected_source else protected_patterns(remote, environment))
+        if revision is not None:
+            # `check_source` reads the default branch, to stop an old job if `spec.source` has changed there since.
+            remote.watch([remote.default_pattern], revision)
 
-    Raises NYL-SOURCE-MISSING and NYL-SOURCE-UNREACHABLE.
-    """
+
+def decide_source(workspace: Workspace, environment: Environment, override: str | None) -> Source:
+    """Select the source commit. `override` is --source. Raises NYL-SOURCE-MISSING and NYL-SOURCE-UNREACHABLE."""
     remote = SourceRemote(workspace)
     declared = environment.source
     needs_protected_ref = not environment.allow_unprotected_source
@@ -101,7 +108,7 @@ def decide_source(workspace: Workspace, environment: Environment, override: str 
     elif declared.commit is not None and declared.revision is not None:
         # A pinned commit must be on its revision or on a protected ref, even with `allowUnprotectedSource`.
         source = Source(remote.pinned(declared.commit, declared.revision))
-        _require_reachable(remote, environment, source.commit, revisions=[declared.revision])
+        require_reachable(remote, environment, source.commit, revisions=[declared.revision])
         return source
     elif (revision := declared.revision or declared.commit) is not None:
         source = Source(remote.revision(revision))
@@ -111,11 +118,28 @@ def decide_source(workspace: Workspace, environment: Environment, override: str 
             # Fetch the last few commits too. A reconcile compares HEAD with the deployed commit, usually one of them.
             workspace.watched_refs.include_recent_history()
     if needs_protected_ref:
-        _require_reachable(remote, environment, source.commit, revisions=[])
+        require_reachable(remote, environment, source.commit, revisions=[])
         if any("*" in pattern for pattern in environment.protected_refs or ()):
             # A glob such as `release/*` cannot be watched, so watch the matching refs that probably have the commit.
             remote.watch(_likeliest_refs(remote, environment, source.commit))
     return source
+
+
+def promoted_source(workspace: Workspace, environment: Environment, record: PromotionRecord) -> Source:
+    """Fetch and check a promoted commit. Raises NYL-SOURCE-UNREACHABLE."""
+    fetch_allowed_commit(SourceRemote(workspace), environment, record.source_commit)
+    return Source(record.source_commit, promotion=record)
+
+
+def head_commit(workspace: Workspace) -> str:
+    """Return the checked-out commit. Raises NYL-SOURCE-MISSING."""
+    if workspace.head is None:
+        raise NylError(
+            Code.SOURCE_MISSING,
+            "The repository has no commits, but nyl runs from a commit.",
+            "commit the project with `git add -A && git commit -m 'Start a project'`, then run nyl again",
+        )
+    return workspace.head
 
 
 def as_squashed(workspace: Workspace, source: Source) -> str:
@@ -132,22 +156,6 @@ def as_squashed(workspace: Workspace, source: Source) -> str:
         ref = f"refs/heads/{proposal.branch}"
         base = SourceRemote(workspace).tips(ref).get(ref)
     return squash_commit(workspace.repository, source.commit, base) if base else source.commit
-
-
-def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> None:
-    """Add the refs that select and protect the environments' source commits to the first fetch."""
-    remote = SourceRemote(workspace)
-    reads_only_local_refs = remote.is_embedded
-    if reads_only_local_refs:
-        return
-    if workspace.config.secrets.uses_sops:
-        remote.watch([remote.default_pattern, *remote.branch_names])  # `SecretsFile` looks there for newer secrets
-    for environment in environments:
-        revision = environment.source.revision
-        remote.watch(() if environment.allow_unprotected_source else _protected_patterns(remote, environment))
-        if revision is not None:
-            # `check_source` reads the default branch, to stop an old job if `spec.source` has changed there since.
-            remote.watch([remote.default_pattern], revision)
 
 
 def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_of: str | None) -> dict[str, str]:
@@ -180,7 +188,7 @@ def allowed_tips(workspace: Workspace, environment: Environment) -> Iterator[str
         commit = decide_source(workspace, environment, override=None).commit
         confirm_reachable(workspace, environment)
         yield commit
-    patterns = _protected_patterns(remote, environment)
+    patterns = protected_patterns(remote, environment)
     if environment.allow_unprotected_source:
         patterns += ("refs/heads/*",)
     named = remote.tips(*(pattern for pattern in patterns if "*" not in pattern))
@@ -189,26 +197,9 @@ def allowed_tips(workspace: Workspace, environment: Environment) -> Iterator[str
     yield from filter(remote.has_commit, matching.values())
 
 
-def promoted_source(workspace: Workspace, environment: Environment, record: PromotionRecord) -> Source:
-    """Fetch and check a promoted commit. Raises NYL-SOURCE-UNREACHABLE."""
-    _fetch_allowed(SourceRemote(workspace), environment, record.source_commit)
-    return Source(record.source_commit, promotion=record)
-
-
-def head_commit(workspace: Workspace) -> str:
-    """Return the checked-out commit. Raises NYL-SOURCE-MISSING."""
-    if workspace.head is None:
-        raise NylError(
-            Code.SOURCE_MISSING,
-            "The repository has no commits, but nyl runs from a commit.",
-            "commit the project with `git add -A && git commit -m 'Start a project'`, then run nyl again",
-        )
-    return workspace.head
-
-
 def _likeliest_refs(remote: SourceRemote, environment: Environment, commit: str) -> list[str]:
     """Return the checkout's branch if it is protected, or else the protected refs that a search found at the commit."""
-    patterns = _protected_patterns(remote, environment)
+    patterns = protected_patterns(remote, environment)
 
     def protected(refs: Iterable[str]) -> list[str]:
         return [ref for ref in refs if any(fnmatchcase(ref, pattern) for pattern in patterns)]
@@ -233,7 +224,7 @@ def _candidate_tip_groups(
     # Otherwise, try the checkout's branch first, or the refs that are already known to point to the commit.
     yield read(_likeliest_refs(remote, environment, commit))
     # Then try all protected refs, as for a merged feature branch. List globs only if no named ref is at the commit.
-    patterns = _protected_patterns(remote, environment)
+    patterns = protected_patterns(remote, environment)
     tips = read([pattern for pattern in patterns if "*" not in pattern])
     if all(tip != commit for _, tip in tips):
         tips += remote.matching_tips([pattern for pattern in patterns if "*" in pattern]).items()

@@ -1,4 +1,8 @@
-"""Reject a state that another project owns."""
+"""Record which project a state belongs to, and reject a state that another project owns.
+
+Suppose that `shop/nyl.toml` and `blog/nyl.toml` both declare `dev`, so that both would use `nyl/dev/desired`. `shop`
+writes first, and `record` puts its path into state.yaml. When `blog` then opens that state, `check` rejects it.
+"""
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
@@ -12,11 +16,7 @@ from nyl.state.model.snapshot import StateSnapshot
 
 
 class WorkspaceOwner:
-    """Records the workspace's project in the state at a location, and rejects the state if another project owns it.
-
-    A store calls these methods through the protocol `StateOwner`. `ProjectOwnership` compares the two projects, and
-    accepts one that was only moved or renamed.
-    """
+    """The workspace's project as the `StateOwner` of the state at one location. That state's store calls it."""
 
     def __init__(self, workspace: Workspace, location: StateLocation) -> None:
         self._workspace = workspace
@@ -36,7 +36,7 @@ class WorkspaceOwner:
         return is_preview or _recorded_project(record) == project_identity(self._workspace)
 
     def check(self, snapshot: StateSnapshot) -> None:
-        """Raise NYL-STATE-FOREIGN if the state belongs to another project."""
+        """Raise NYL-STATE-FOREIGN if the state belongs to another project. A moved or renamed project is accepted."""
         name = snapshot.environment
         commits = self._source_commits(snapshot)
         was_initialized_elsewhere = "repository" in snapshot.record.location
@@ -102,7 +102,7 @@ class WorkspaceOwner:
         environment = project.environments[snapshot.environment]
         deployed = snapshot.environment_record
         units = project.render_adding(environment, Problems()).units
-        recorded = {**_units_in_runs(snapshot), **snapshot.desired}
+        recorded = {**units_in_runs(snapshot), **snapshot.desired}
         matches = [self._is_declared_by(project, environment.name), *(name in units for name in recorded)]
         matches += (units[name].spec == document.spec for name, document in recorded.items() if name in units)
         if deployed is not None:
@@ -116,7 +116,8 @@ class WorkspaceOwner:
         return stored_location(project.environments[name].state) == stored_location(self._location)
 
 
-def _units_in_runs(snapshot: StateSnapshot) -> dict[str, DesiredUnit]:
+def units_in_runs(snapshot: StateSnapshot) -> dict[str, DesiredUnit]:
+    """Return the units that are recorded on run refs."""
     return {name: document for run in snapshot.runs.values() for name, document in run.desired.items()}
 
 

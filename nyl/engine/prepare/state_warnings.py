@@ -1,4 +1,4 @@
-"""Warn about outdated and abandoned states."""
+"""Warn about a state whose local copy may be outdated, or whose Environment is no longer declared."""
 
 from collections.abc import Iterator, Mapping
 
@@ -7,7 +7,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.manual import OUTAGE
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
-from nyl.engine.prepare.state_owner import _units_in_runs
+from nyl.engine.prepare.state_owner import units_in_runs
 from nyl.engine.prepare.states import States
 from nyl.project.resources import StateLocation
 from nyl.state.model.snapshot import StateSnapshot
@@ -45,7 +45,7 @@ def undeclared_warnings(states: States, locations: Mapping[str, StateLocation]) 
 def abandoned_warning(snapshot: StateSnapshot) -> Diagnostic | None:
     """Return the warning for a state without a declaration, or None if it records no units."""
     name = snapshot.environment
-    documents = (*_units_in_runs(snapshot).items(), *snapshot.desired.items())
+    documents = (*units_in_runs(snapshot).items(), *snapshot.desired.items())
     units = sorted({unit for unit, document in documents if document.unit.uid})
     if not units:
         return None

@@ -1,15 +1,10 @@
-"""Find environments by name, open their states, and identify the project and the runner that write to them.
+"""Open and read the states of a project's environments and previews.
 
-For example, `nyl status -e dev` finds the Environment with `selected_environments`, and reads its state through
-`States`. A name that the project does not declare may be a preview, whose declaration is stored in its own state.
+For example, `nyl status -e dev` calls `States(workspace).read(dev)`. That returns a `StateStore`, which accesses the
+refs of dev, and a `StateSnapshot` of their content. `ledger_of` makes a ledger from the two.
 
-The module has five parts, in this order:
-
-1. `States` opens and reads states. It also finds previews, and states whose Environment is no longer declared.
-2. `WorkspaceOwner` rejects a state that another project owns.
-3. The functions from `offline_warnings` on take a state, for example to warn about it.
-4. `ci_run` and `runner_name` identify the *runner*: the CI job or the user that runs nyl.
-5. The functions from `state_of` on look up environments.
+A state's *location* is its repository and refs. The default one has `refs/heads/nyl/dev/desired`, so `States` can
+also list the states whose Environment is no longer declared. It lists the previews by their refs too.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -232,10 +227,7 @@ class States(Struct, dict=True):
         return (store, snapshot) if snapshot.record.preview else None
 
     def store(self, environment: Environment) -> StateStore:
-        """Open an environment's state at its declared location, or with --local its local copy.
-
-        Raises NYL-STATE-UNPUBLISHED without --local if the local copy has unpublished work.
-        """
+        """Open an environment's state. Without --local, raises NYL-STATE-UNPUBLISHED if there is unpublished work."""
         if environment.name not in self._stores:
             store = self.unchecked(environment)
             if not store.access.is_local and isinstance(store.access.remote, Remote):

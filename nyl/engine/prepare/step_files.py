@@ -17,7 +17,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.prepare.content import MAIN
-from nyl.engine.prepare.inputs import InputReader, UnitContents
+from nyl.engine.prepare.inputs import InputReader, UnitCommits
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.state.model.documents import DesiredUnit
@@ -30,7 +30,7 @@ class StepFileComparison(Struct):
 
     workspace: Workspace
     reader: InputReader
-    contents: Mapping[str, UnitContents]
+    contents: Mapping[str, UnitCommits]
     _trees: dict[str, SourceTree | None] = {}
 
     def fetch(self, recorded: Iterable[DesiredUnit]) -> None:

@@ -2,7 +2,7 @@
 
 A *tree* is the directory of Kubernetes manifests that nyl renders for a DeploymentTarget, such as `prod/` on the branch
 `deploy`. Its *index*, `_nyl/index.json`, records the project that wrote it. If a unit publishes the tree, the index
-also records that unit as its *owner*: the unit's environment, its uid, and the location of its state (`place`).
+also records that unit as its *owner*: the unit's environment, its uid, and the location of its state.
 
 * `check_unowned` stops `nyl publish-tree` from changing a unit's tree. `find_owner` looks for that unit in the states.
 * `check_published_project` stops a project from changing another project's tree on a branch.
@@ -119,20 +119,20 @@ def incarnation_in(snapshot: StateSnapshot, uid: str) -> str | None:
     return None
 
 
-def is_state_location(place: OwnerPlace, workspace: Workspace, location: StateLocation) -> bool:
-    """Return whether the state location in an index, `place`, equals `location`. URLs are normalized first."""
+def is_state_location(recorded: OwnerPlace, workspace: Workspace, location: StateLocation) -> bool:
+    """Return whether the state location that an index has recorded equals `location`. URLs are normalized first."""
     urls = spellings(location.repository, own_place(workspace.repository))
     ref_and_path = (location.desired_ref, location.path)
-    return comparable_url(place.repository) in urls and (place.ref, place.path) == ref_and_path
+    return comparable_url(recorded.repository) in urls and (recorded.ref, recorded.path) == ref_and_path
 
 
-def was_state_location(place: OwnerPlace, events: Iterable[Data]) -> bool:
-    """Return whether the state's events record a move from `place`."""
+def was_state_location(recorded: OwnerPlace, events: Iterable[Data]) -> bool:
+    """Return whether the state's events record a move from the location that an index has recorded."""
     former = (event["from"] for event in events if isinstance(event.get("from"), dict))
     return any(
         isinstance(location.get("repository"), str)
-        and comparable_url(location["repository"]) == comparable_url(place.repository)
-        and (location.get("desiredRef"), location.get("path", "")) == (place.ref, place.path)
+        and comparable_url(location["repository"]) == comparable_url(recorded.repository)
+        and (location.get("desiredRef"), location.get("path", "")) == (recorded.ref, recorded.path)
         for location in former
     )
 

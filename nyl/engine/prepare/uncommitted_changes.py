@@ -1,4 +1,9 @@
-"""Report how uncommitted changes affect a run."""
+"""Report how the working tree's uncommitted changes affect a run.
+
+Suppose that `main.tf` is edited but not committed. A run from HEAD ignores the edit, and `uncommitted_notice` warns
+about that. With --worktree, the run deploys the edit as a temporary commit, the *snapshot*. `check_snapshot_source`
+checks that the environment allows this, and `snapshot_notice` warns that the results are not reproducible.
+"""
 
 from collections.abc import Collection, Iterable, Iterator
 
@@ -6,8 +11,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.prepare.content import Content
-from nyl.engine.prepare.inputs import UnitContents, UnitInputs
+from nyl.engine.prepare.content import CommitContent
+from nyl.engine.prepare.inputs import UnitCommits, UnitInputs
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import inputs_of
 from nyl.engine.prepare.workspace import Workspace
@@ -17,42 +22,8 @@ from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit
 
 
-def snapshot_notice(environment: str, source: Source) -> tuple[Diagnostic, ...]:
-    """Warn with NYL-SOURCE-WORKTREE that a snapshot's results do not correspond to a commit."""
-    if source.snapshot is None:
-        return ()
-    return (
-        Diagnostic(
-            Code.SOURCE_WORKTREE,
-            f"{environment} uses working tree snapshot {source.commit}, which is based on "
-            f"{source.snapshot.base or 'no commit'} and includes uncommitted changes",
-            "commit the changes and run without --worktree for reproducible results",
-            Severity.WARNING,
-            environment,
-        ),
-    )
-
-
-def check_snapshot_source(workspace: Workspace, environment: Environment) -> None:
-    """Raise NYL-SOURCE-UNREACHABLE unless the environment may deploy unprotected sources, such as a snapshot.
-
-    Rendering errors and NYL-WORKTREE-REFUSED take precedence, because that setting would not fix them.
-    """
-    if environment.allow_unprotected_source:
-        return
-    for unit in workspace.worktree.render(environment).units.values():
-        if inputs_of(unit, workspace.driver_of(unit)).requires_commit:
-            raise _needs_commit(unit).about(environment=environment.name)
-    raise NylError(
-        Code.SOURCE_UNREACHABLE,
-        f"Environment {environment.name} requires a commit on a protected ref and cannot use a working tree snapshot.",
-        f"commit and merge the changes, or set `spec.allowUnprotectedSource: true` on Environment {environment.name}",
-        environment=environment.name,
-    )
-
-
 def uncommitted_notice(
-    workspace: Workspace, environment: Environment, source: Source, units: Iterable[tuple[UnitContents, UnitInputs]]
+    workspace: Workspace, environment: Environment, source: Source, units: Iterable[tuple[UnitCommits, UnitInputs]]
 ) -> tuple[Diagnostic, ...]:
     """Warn about uncommitted declarations and input files. Reuses the `git status` that loaded the project."""
     if source.commit != workspace.head or source.snapshot or source.is_proposal or source.override:
@@ -80,7 +51,41 @@ def uncommitted_notice(
     )
 
 
-def _needs_commit(unit: RenderedUnit) -> NylError:
+def check_snapshot_source(workspace: Workspace, environment: Environment) -> None:
+    """Raise NYL-SOURCE-UNREACHABLE unless the environment may deploy unprotected sources, such as a snapshot.
+
+    Rendering errors and NYL-WORKTREE-REFUSED take precedence, because that setting would not fix them.
+    """
+    if environment.allow_unprotected_source:
+        return
+    for unit in workspace.worktree.render(environment).units.values():
+        if inputs_of(unit, workspace.driver_of(unit)).requires_commit:
+            raise commit_required_error(unit).about(environment=environment.name)
+    raise NylError(
+        Code.SOURCE_UNREACHABLE,
+        f"Environment {environment.name} requires a commit on a protected ref and cannot use a working tree snapshot.",
+        f"commit and merge the changes, or set `spec.allowUnprotectedSource: true` on Environment {environment.name}",
+        environment=environment.name,
+    )
+
+
+def snapshot_notice(environment: str, source: Source) -> tuple[Diagnostic, ...]:
+    """Warn with NYL-SOURCE-WORKTREE that a snapshot's results do not correspond to a commit."""
+    if source.snapshot is None:
+        return ()
+    return (
+        Diagnostic(
+            Code.SOURCE_WORKTREE,
+            f"{environment} uses working tree snapshot {source.commit}, which is based on "
+            f"{source.snapshot.base or 'no commit'} and includes uncommitted changes",
+            "commit the changes and run without --worktree for reproducible results",
+            Severity.WARNING,
+            environment,
+        ),
+    )
+
+
+def commit_required_error(unit: RenderedUnit) -> NylError:
     """Build NYL-WORKTREE-REFUSED for a unit whose kind requires a committed source."""
     return NylError(
         Code.WORKTREE_REFUSED,
@@ -107,7 +112,7 @@ def _placeholder_listing(paths: Collection[str]) -> TreeListing:
     return TreeListing(b"".join(b"100644 0\t%b\0" % name for name in names))
 
 
-def _input_files(unit: UnitContents, inputs: UnitInputs, changed_files: Content) -> Iterator[str]:
+def _input_files(unit: UnitCommits, inputs: UnitInputs, changed_files: CommitContent) -> Iterator[str]:
     """Yield the committed input files, and the changed files that the globs match, which may be new."""
     for files in unit.inputs.files:
         if unit.contents[files.source].commit == changed_files.commit:

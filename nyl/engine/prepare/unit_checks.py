@@ -1,4 +1,11 @@
-"""Check an environment's rendered units."""
+"""Check an environment's rendered units before reading any state.
+
+Suppose that `app` reads the output `host` of `db`. `check_units` makes three passes, and collects all errors:
+
+1. It checks each unit's own settings, and parses its references. `db` becomes a producer of `app`.
+2. It checks that each producer exists and declares what is required of it, here the output `host`.
+3. It checks the units together: for duplicate claims, conflicting renames and dependency cycles.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
@@ -56,8 +63,8 @@ class ReferenceScope(Struct, frozen=True):
     """The project's PromotionPaths by name, for `fromPromotion` references."""
 
 
-class _Producers(Struct, frozen=True):
-    """The possible producers for the units of one environment: its `own` units, and those of the others."""
+class _PossibleProducers(Struct, frozen=True):
+    """The units that one environment's units can refer to: its `own`, and those of the other environments."""
 
     own: KnownUnits
     scope: ReferenceScope
@@ -72,16 +79,15 @@ def check_units(
     environment: Environment,
     units: Mapping[str, RenderedUnit],
     driver_of: Callable[[RenderedUnit], Driver],
-    nameable: ReferenceScope,
+    scope: ReferenceScope,
     problems: Problems,
     expansions: Mapping[str, Expansion] = MappingProxyType({}),
 ) -> dict[str, CheckedUnit]:
     """Check an environment's enabled units and their references, adding every error to `problems`.
 
-    A reference may name one of `units`, or something in `nameable`, such as another environment's unit or a
-    PromotionPath. Units with errors are returned too.
+    A reference may name one of `units`, or something in `scope`. Units with errors are returned too.
     """
-    producers = _Producers(own={**dict.fromkeys(nameable.broken), **units}, scope=nameable)
+    producers = _PossibleProducers(own={**dict.fromkeys(scope.broken), **units}, scope=scope)
 
     def report(problem: NylError) -> None:
         problems.add(problem.about(environment=environment.name))
@@ -91,7 +97,7 @@ def check_units(
         driver = driver_of(unit)
         for problem in _setting_errors(environment, unit, driver):
             report(problem)
-        checked[name] = _with_references(unit, driver, environment.name, nameable.paths, report)
+        checked[name] = _with_references(unit, driver, environment.name, scope.paths, report)
     for consumer in checked.values():
         required_types = expansions[consumer.name].types if consumer.name in expansions else {}
         _check_producers(consumer, environment, producers, required_types, report)
@@ -99,49 +105,11 @@ def check_units(
             checked[consumer.name] = replace(consumer, requirements=requirements)
     for problem in (*_check_claims(units, expansions), *check_moved_from(units)):
         report(problem)
-    needs = {name: unit.needs for name, unit in checked.items()}
+    producers_by_unit = {name: unit.needs for name, unit in checked.items()}
     # `derived` has the producers that come from Terragrunt's `dependency` blocks, which a cycle's fix then mentions.
     with_terragrunt_dependencies = {name for name, unit in units.items() if unit.derived}
-    collect_cycles(needs, "Units", problems, with_terragrunt_dependencies=with_terragrunt_dependencies)
+    collect_cycles(producers_by_unit, "Units", problems, with_terragrunt_dependencies=with_terragrunt_dependencies)
     return checked
-
-
-def _with_references(
-    unit: RenderedUnit,
-    driver: Driver,
-    environment: str,
-    paths: Mapping[str, PromotionPath],
-    report: Callable[[NylError], None],
-) -> CheckedUnit:
-    """Parse a unit's references and collect its producers, without checking that the producers exist."""
-    references = tuple(read_references(unit, driver.reference_fields, report))
-    producers = (*unit.depends_on, *(reference.producer for reference in references))
-    addresses = {address.seen_from(environment) for address in producers}
-    needs = frozenset(address.unit for address in addresses if address.environment is None)
-    foreign = frozenset(address for address in addresses if address.environment is not None)
-    promotions = tuple(_checked_promotions(unit, driver.reference_fields, environment, paths, report))
-    return CheckedUnit(unit, driver, references, needs, foreign, promotions)
-
-
-def _preview_target_errors(environment: Environment, unit: RenderedUnit) -> Iterator[NylError]:
-    """Check which DeploymentTarget a KubernetesPublication publishes.
-
-    If a preview's template sets `spec.target`, the preview gets a copy of that target under its own name. The preview
-    may publish only that copy, and a declared environment must not publish it.
-    """
-    target = unit.spec["target"]
-    if not environment.is_preview:
-        if "copy" in unit.spec:  # Expansion adds this field if the target is a copy.
-            yield _invalid(unit, f"publishes the target of preview {target}", "publish a declared DeploymentTarget")
-        return
-    has_own_copy = "target" in environment.document["spec"]
-    if not has_own_copy or target != environment.name:
-        yield _invalid(
-            unit,
-            f"publishes DeploymentTarget {target}, but a preview can publish only its own copy of a target",
-            "set `spec.target` in the EnvironmentTemplate and `target: '{{ environment.metadata.name }}'` in the unit, "
-            "or leave the unit out of the template's `spec.unitSelector`",
-        )
 
 
 def _setting_errors(environment: Environment, unit: RenderedUnit, driver: Driver) -> Iterator[NylError]:
@@ -182,9 +150,47 @@ def _setting_errors(environment: Environment, unit: RenderedUnit, driver: Driver
         )
 
 
+def _preview_target_errors(environment: Environment, unit: RenderedUnit) -> Iterator[NylError]:
+    """Check which DeploymentTarget a KubernetesPublication publishes.
+
+    If a preview's template sets `spec.target`, the preview gets a copy of that target under its own name. The preview
+    may publish only that copy, and a declared environment must not publish it.
+    """
+    target = unit.spec["target"]
+    if not environment.is_preview:
+        if "copy" in unit.spec:  # Expansion adds this field if the target is a copy.
+            yield _invalid(unit, f"publishes the target of preview {target}", "publish a declared DeploymentTarget")
+        return
+    has_own_copy = "target" in environment.document["spec"]
+    if not has_own_copy or target != environment.name:
+        yield _invalid(
+            unit,
+            f"publishes DeploymentTarget {target}, but a preview can publish only its own copy of a target",
+            "set `spec.target` in the EnvironmentTemplate and `target: '{{ environment.metadata.name }}'` in the unit, "
+            "or leave the unit out of the template's `spec.unitSelector`",
+        )
+
+
 def _invalid(unit: RenderedUnit, problem: str, fix: str) -> NylError:
     message = f"Unit {unit.name} {problem}."
     return NylError(Code.RESOURCE_INVALID, message, fix, unit=unit.name, location=unit.location)
+
+
+def _with_references(
+    unit: RenderedUnit,
+    driver: Driver,
+    environment: str,
+    paths: Mapping[str, PromotionPath],
+    report: Callable[[NylError], None],
+) -> CheckedUnit:
+    """Parse a unit's references and collect its producers, without checking that the producers exist."""
+    references = tuple(read_references(unit, driver.reference_fields, report))
+    producers = (*unit.depends_on, *(reference.producer for reference in references))
+    addresses = {address.seen_from(environment) for address in producers}
+    needs = frozenset(address.unit for address in addresses if address.environment is None)
+    foreign = frozenset(address for address in addresses if address.environment is not None)
+    promotions = tuple(_checked_promotions(unit, driver.reference_fields, environment, paths, report))
+    return CheckedUnit(unit, driver, references, needs, foreign, promotions)
 
 
 def _checked_promotions(
@@ -241,7 +247,7 @@ def _promotion_path_of(
 def _check_producers(
     unit: CheckedUnit,
     environment: Environment,
-    producers: _Producers,
+    producers: _PossibleProducers,
     required_types: Mapping[str, str],
     report: Callable[[NylError], None],
 ) -> None:
@@ -280,7 +286,7 @@ def _declared_owner(address: UnitAddress, scope: ReferenceScope) -> str | None:
 
 
 def _check_requirements(
-    unit: CheckedUnit, environment: Environment, producers: _Producers, report: Callable[[NylError], None]
+    unit: CheckedUnit, environment: Environment, producers: _PossibleProducers, report: Callable[[NylError], None]
 ) -> Iterator[Requirement]:
     """Yield the attestations that a unit requires of its producers, and report the invalid requirements."""
     for requirement in read_requirements(environment.name, unit.rendered, unit.references):

@@ -2,7 +2,7 @@
 
 Suppose that a run is about to deploy an older commit than the deployed one. `version("db", commit)` returns a
 `UnitVersion` for each commit: the spec of `db`, and the blob ID of each of its input files. If the two are equal, the
-commits declare `db` alike. A `UnitVersion` is unrelated to an environment's version, which is promoted.
+commits declare `db` alike.
 
 Reading a version runs no program, and fetches no files that the unit takes from another revision or repository. It can
 therefore miss inputs. `has_undeclared_inputs` detects units that may read any file, for which callers use

@@ -1,15 +1,12 @@
-"""Check an environment's rendered units before reading any state, and query their drivers outside executions.
+"""Describe a validated unit, and query its driver outside an execution.
 
-A unit passes through these steps, shown here for a KubernetesPublication:
+A `CheckedUnit` is a rendered unit with its driver and producers. Most functions answer one question about it, such as
+`inputs_of`. The others call a driver's two optional hooks, shown here for a KubernetesPublication:
 
-1. *Expansion*: `expand_units` lets the driver add project configuration to the spec, such as the `fromUnit` references
-   in the unit's DeploymentTarget.
-2. `check_units` checks the unit's settings, references, claims and cycles, and returns a `CheckedUnit`.
-3. *Completion*: once the references have values, `completions` lets the driver add the inputs that it has to compute,
-   here by rendering the Releases. That can be slow, so `cached_completions` only reads the driver's cache.
-
-Both hooks are optional. The other public functions answer single questions about a unit, such as its inputs, mostly by
-querying its driver. `call_driver_hook` turns an unexpected exception in a hook into NYL-DRIVER-INVALID.
+* *Expansion*, before validation: `expand_units` lets the driver add project configuration to the spec, such as the
+  `fromUnit` references in the unit's DeploymentTarget.
+* *Completion*, once the references have values: `completions` lets the driver add the inputs that it has to compute,
+  here by rendering the Releases. That can be slow, so `cached_completions` only reads the driver's cache.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -232,10 +229,7 @@ def expand_units(
     project: Project,
     problems: Problems,
 ) -> tuple[Rendering, Mapping[str, Expansion]]:
-    """Return the rendering with expanded specs, and each unit's expansion.
-
-    A unit that fails to expand is left unchanged, and its error is added to `problems`.
-    """
+    """Return the expanded rendering and each unit's expansion. A unit that fails stays unchanged; see `problems`."""
     expansions: dict[str, Expansion] = {}
     for name, unit in rendering.units.items():
         driver = driver_of(unit)

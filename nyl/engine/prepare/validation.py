@@ -1,12 +1,7 @@
-"""Check a project's templates, references, PromotionPaths and claims without reading state.
+"""Check a project's environments and the dependencies between them, without reading state.
 
-For example, the pre-push hook rejects a commit in which `app` reads an output that `db` does not declare. The hook
-calls three independent functions:
-
-1. `problems_of` checks each environment's units, and the dependencies and PromotionPaths between environments. It uses
-   `ProjectCheck`, which `nyl validate` calls directly. `path_errors` and the functions after it check the paths.
-2. `tree_problems` checks the Kubernetes resources. It imports their packages only if the project has any.
-3. `claim_problems` finds two units that claim one resource, among those that `declared_claimants` lists.
+For example, the pre-push hook rejects a commit in which `app` reads an output that `db` does not declare. It calls
+`problems_of`, which takes every step of `ProjectCheck`, and then `tree_problems` for the Kubernetes resources.
 
 `project.declared` has the Environments in the project's files. `project.environments` adds the command's previews.
 """
@@ -84,8 +79,7 @@ class ProjectCheck:
     drivers derive from the units' files. If `tree` provides the repository's files, there are two kinds:
 
     * On a directory, as with Terragrunt's `dependency` blocks.
-    * On a resource that a unit reads, as with `terraform_remote_state`. These never cause an error, and `infers=False`
-      skips them.
+    * On a resource, as with `terraform_remote_state`. These never cause an error, and `infers=False` skips them.
 
     A unit's files may be in another revision or in a submodule. Pass `workspace` to fetch those. Otherwise they are
     left out, and `repository` identifies the project's own URL.
@@ -277,7 +271,7 @@ def _producer_environments(environment: Environment, units: Mapping[str, Checked
 
 def tree_problems(project: Project, repository: Repository, tree: WholeTree | None = None) -> tuple[Diagnostic, ...]:
     """Return the errors in a project's Kubernetes resources that can be found statically."""
-    if project.kubernetes.is_empty:
+    if project.kubernetes.is_empty:  # Other projects skip the slow import below.
         return ()
     from nyl.kubernetes.declared.validation import kubernetes_problems
 

@@ -26,7 +26,7 @@ from nyl.core.mask_commands import requested_masks
 from nyl.core.process.cancellation import Background, CancellationToken
 from nyl.core.system import Spool
 from nyl.engine.model.events import Listener, Step
-from nyl.engine.prepare.content import Content
+from nyl.engine.prepare.content import CommitContent
 from nyl.git.config import Identity
 from nyl.git.objects import ObjectReader
 from nyl.git.remote.optional_fetches import OptionalFetches
@@ -325,9 +325,9 @@ class Workspace:
             self._listings[commit] = self.objects.tree(commit)
         return self._listings[commit]
 
-    def content(self, commit: str) -> Content:
+    def content(self, commit: str) -> CommitContent:
         """Return a commit's files as unit inputs. Raises NYL-PATH-REFUSED like `folder_at`."""
-        return Content(self.repository, commit, self.folder_at(commit), self.listing(commit), self._clones)
+        return CommitContent(self.repository, commit, self.folder_at(commit), self.listing(commit), self._clones)
 
     @cached_property
     def _clones(self) -> Clones:

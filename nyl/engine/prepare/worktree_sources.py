@@ -1,4 +1,4 @@
-"""Read the working tree as a source tree."""
+"""Present the working tree like a commit, so that `nyl validate` and `nyl discover` can analyze uncommitted files."""
 
 import hashlib
 import os

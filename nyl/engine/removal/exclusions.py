@@ -13,7 +13,7 @@ from nyl.core.diagnostics import NylError, Problems
 from nyl.engine.prepare.checkouts import plan_checkouts
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.derived.sources import with_submodules
-from nyl.engine.prepare.inputs import InputReader, UnitContents
+from nyl.engine.prepare.inputs import InputReader, UnitCommits
 from nyl.engine.prepare.recorded_units import CurrentDirectory, as_checked
 from nyl.engine.prepare.source_fields import UnitSources, repository_url
 from nyl.engine.prepare.sources import Source
@@ -82,7 +82,7 @@ def _directory_at(
         raise _excluded_error(environment, name, exclusion)
     # Only Terragrunt can evaluate this exclusion, so the teardown gets a checkout of the directory.
     unit = as_checked(document, workspace.kinds.driver(document.unit.api_version, document.unit.kind), workspace)
-    contents = UnitContents(unit, Inputs((source,)), {MAIN: workspace.content(commit), SOURCE: content}, {})
+    contents = UnitCommits(unit, Inputs((source,)), {MAIN: workspace.content(commit), SOURCE: content}, {})
     return CurrentDirectory(source.path, plan_checkouts(contents, reader.read([contents])[name]))
 
 

@@ -23,7 +23,7 @@ from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.model.references import read_promotion_references, read_references
 from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.promotions import earlier_stages, source_path
+from nyl.engine.prepare.promotions import source_path, upstream_environments
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.unit_versions import UnitVersions
 from nyl.engine.prepare.workspace import Workspace
@@ -70,7 +70,7 @@ def kept_value_warnings(
 
 def _paths_to(project: Project, environment: Environment) -> list[PromotionPath]:
     """Return the paths that a commit takes to an environment, in order."""
-    stages = earlier_stages(project, environment)
+    stages = upstream_environments(project, environment)
     if not stages:
         return []
     return [path for stage in (*stages, environment) if (path := source_path(project, stage))]
@@ -166,7 +166,7 @@ def _fix(workspace: Workspace, prepared: PreparedEnvironment, promoted: str) -> 
     if not paths:
         return f"choose a commit in which {prepared.name} no longer receives promotions"
     *earlier_paths, last_path = paths
-    stages = earlier_stages(workspace.worktree, prepared.environment)
+    stages = upstream_environments(workspace.worktree, prepared.environment)
     names = " and ".join(stage.name for stage in stages)
     is_older = is_merged = True  # If the history is unavailable, the advice must be safe for an older release.
     with suppress(NylError):

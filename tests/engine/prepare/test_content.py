@@ -12,7 +12,7 @@ from pathspec import PathSpec
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.content import Content
+from nyl.engine.prepare.content import CommitContent
 from nyl.git.repository import Repository
 from nyl.git.trees import TreeListing
 from nyl.units.ignoring import ignore_rules
@@ -22,14 +22,14 @@ FILE, PROGRAM, LINK, MODULE = "100644", "100755", "120000", "160000"
 FILES = ("nyl.toml", "run.sh", "app/a.txt", "app/b.yaml", "app/deep/c.txt", "lib/x[1].txt", "lib/äöü.txt", "zz")
 
 
-def content(*files: str, folder: str = "", **odd: str) -> Content:
+def content(*files: str, folder: str = "", **odd: str) -> CommitContent:
     """A commit of some files; `odd` gives modes of others."""
     modes = dict.fromkeys(files or FILES, FILE) | odd
     lines = [f"{modes[path]} {'a' * 40}\t{path}\0" for path in sorted(modes, key=str.encode)]
-    return Content(cast(Repository, None), S, folder, TreeListing("".join(lines).encode()))
+    return CommitContent(cast(Repository, None), S, folder, TreeListing("".join(lines).encode()))
 
 
-def matched(glob: str, where: Content | None = None) -> list[str]:
+def matched(glob: str, where: CommitContent | None = None) -> list[str]:
     return [each.path for each in (where or content()).match(glob)]
 
 
@@ -147,7 +147,7 @@ def test_a_glob_that_may_select_files_of_a_submodule_reaches_it(glob: str, reach
 
 def test_a_name_that_is_not_utf8_is_rejected_readably() -> None:
     listing = TreeListing(f"{FILE} {'a' * 40}\tapp/caf".encode() + b"\xe9\0")
-    where = Content(cast(Repository, None), S, "", listing)
+    where = CommitContent(cast(Repository, None), S, "", listing)
     with pytest.raises(NylError, match=r"app/caf\\xe9") as caught:
         matched("app/**", where)
     assert caught.value.diagnostic.code is Code.SOURCE_INPUT

@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.engine.prepare.content import Content, rooted
+from nyl.engine.prepare.content import CommitContent, rooted
 from nyl.engine.prepare.source_fields import UnitSources, repository_url
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import call_driver_hook, source_analysis
@@ -43,7 +43,7 @@ class _OpenedDirectory(Struct, frozen=True):
 
     tree: SourceTree
     path: str
-    pinned_commit: Content | None = None
+    pinned_commit: CommitContent | None = None
     url: str | None = None
 
 
@@ -213,7 +213,7 @@ def _in_repository(url: str | None, link: Link) -> Link:
     return Link(link.name, link.location, qualified_directory(url, link.target))
 
 
-def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, submodules: Set[str]) -> SourceTree:
+def with_submodules(workspace: Workspace, content: CommitContent, tree: SourceTree, submodules: Set[str]) -> SourceTree:
     """Return a tree in which some submodules are directories. One that is unavailable stays a submodule."""
     assert content.clones is not None  # It finds a commit's submodule repositories. Only the working tree lacks it.
     entries = dict(tree.entries.items())
