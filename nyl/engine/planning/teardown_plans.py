@@ -107,8 +107,8 @@ def _plan_environment(
     # not prevent the teardown either. Both cases get a warning.
     forced_teardown_warnings = tuple(request_warnings(ledger, named or frozenset()))
 
-    # 3. Decide whether each teardown could start. `preview` is a dry run, unrelated to preview environments. It stores
-    # its decisions in `lifecycle`, and `deletions` returns them. The outcome is empty, because nothing has run.
+    # 3. Decide whether each teardown could start. `dry_run` stores its decisions in `lifecycle`, and `deletions`
+    # returns them. The outcome is empty, because nothing has run.
     teardowns = lifecycle.agenda(ledger, only=named)
     teardowns.dry_run()
     deletions = lifecycle.deletions(ledger, RunOutcome())
