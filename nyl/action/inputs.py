@@ -36,7 +36,7 @@ from nyl.engine.model.results import Action
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.plan_files import read_report_file
 from nyl.github.comments import LONGEST_KEY
-from nyl.report.documents import Target, TargetForm, section_file
+from nyl.report.report_files import Target, TargetForm, section_file
 
 PREFIX = "NYL_ACTION_"
 _Value = TypeVar("_Value")

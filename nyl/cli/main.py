@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from nyl.report.documents import Target
+    from nyl.report.report_files import Target
 
 _OBJECTS_BETWEEN_COLLECTIONS = 200_000
 

@@ -21,7 +21,7 @@ from nyl.core.structs import replace
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
     from nyl.engine.model.requests import Selection
-    from nyl.report.documents import Target
+    from nyl.report.report_files import Target
 
 
 @click.command("status", epilog=examples("nyl status", "nyl status -e dev", "nyl status --report html:status.html"))
@@ -51,7 +51,7 @@ def command(
     from nyl.engine.commands.status import status
     from nyl.engine.model.requests import StatusRequest
     from nyl.engine.model.results import ReportKind
-    from nyl.report.documents import TargetForm
+    from nyl.report.report_files import TargetForm
     from nyl.report.text import overview_text, report_text
 
     view = View(Form(output), targets, as_text=overview_text if selected.is_empty else report_text)

@@ -11,7 +11,7 @@ from nyl.cli.shared.options import output_option, report_option, selection_optio
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
     from nyl.engine.model.requests import Selection
-    from nyl.report.documents import Target
+    from nyl.report.report_files import Target
 
 
 @click.command("validate", epilog=examples("nyl validate", "nyl validate --at HEAD"))

@@ -7,7 +7,7 @@ import pytest
 
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.workflow_templates import Usage, render_workflows
-from nyl.report.documents import written_report
+from nyl.report.report_files import written_report
 from tests.github.events import pull_request, variables
 from tests.support.process.git_processes import GitRecorder
 from tests.support.servers import github_faults as faults

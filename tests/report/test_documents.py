@@ -22,7 +22,8 @@ from nyl.engine.model.results import (
     Result,
     UnitState,
 )
-from nyl.report.documents import WrittenReport, json_text, report_document, written_report
+from nyl.report.documents import json_text, report_document
+from nyl.report.report_files import WrittenReport, written_report
 from nyl.report.schema_files import report_schema
 from tests.report.builders import NEW, RUN, reconciled, section, unit, warning
 

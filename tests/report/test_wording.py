@@ -8,12 +8,12 @@ from nyl.cli.shared.output import Form, emit
 from nyl.core.sentences import Sentence
 from nyl.engine.model.results import Action, Finding, ForecastBasis, Report, ReportKind, Result
 from nyl.engine.model.stops import Cause, ProducerWait, Stop
-from nyl.report.documents import Target
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
 from nyl.report.operations import initialization_text, publication_text
 from nyl.report.promotions import records_text
 from nyl.report.reasons import reason_text
+from nyl.report.report_files import Target
 from nyl.report.summaries import result_summary
 from nyl.report.terminal_layout import terminal_chunks
 from nyl.report.text import report_text

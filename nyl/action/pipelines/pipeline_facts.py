@@ -29,7 +29,8 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.github.deployments import JobStatus
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
-from nyl.report.documents import report_document, written_report
+from nyl.report.documents import report_document
+from nyl.report.report_files import written_report
 from nyl.report.terminal import one_line
 from nyl.state.model.lease import assess_lease
 

@@ -6,8 +6,9 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Action, Finding, Result, UnitState
-from nyl.report.documents import Document, written_report
+from nyl.report.documents import Document
 from nyl.report.markdown.escape import clipped
+from nyl.report.report_files import written_report
 
 _EXITS = {
     "result": {each.value: each.exit for each in Result},

@@ -26,8 +26,8 @@ from nyl.core.system import Surroundings
 from nyl.core.text import enumerated
 from nyl.github.actions import workflow_command
 from nyl.github.context import PUSH, WORKFLOW_DISPATCH, ActionsContext
-from nyl.report.documents import WrittenReport
 from nyl.report.markdown.escape import clipped, code, prose
+from nyl.report.report_files import WrittenReport
 
 _LONGEST_NOTE = 1_000
 

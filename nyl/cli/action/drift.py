@@ -16,8 +16,9 @@ from nyl.github.actions import workflow_command
 from nyl.github.comment_targets import checked_repository
 from nyl.github.context import ActionsContext
 from nyl.github.issues import IssueReport, sync_issue
-from nyl.report.documents import Document, written_report
+from nyl.report.documents import Document
 from nyl.report.markdown.escape import code
+from nyl.report.report_files import written_report
 from nyl.report.terminal import one_line
 
 _INCONCLUSIVE = frozenset({Code.LEASE_HELD, Code.LEASE_LOST, Code.LEASE_BROKEN, Code.RUN_CANCELLED})

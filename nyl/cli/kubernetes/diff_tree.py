@@ -11,7 +11,7 @@ from nyl.cli.shared.tree_options import TreeChoice, tree_options
 
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
-    from nyl.report.documents import Target
+    from nyl.report.report_files import Target
 
 
 @click.command(
@@ -51,7 +51,7 @@ def command(
     from nyl.cli.shared.output import Form
     from nyl.engine.trees.commands import DIFF, diff_tree
     from nyl.engine.trees.requests import Against, DiffTreeRequest
-    from nyl.report.documents import TargetForm
+    from nyl.report.report_files import TargetForm
     from nyl.report.trees import difference_text, statistics_text
 
     redacts = any(target.form in (TargetForm.MARKDOWN, TargetForm.SUMMARY) for target in targets)

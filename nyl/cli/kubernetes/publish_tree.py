@@ -12,7 +12,7 @@ from nyl.cli.shared.tree_options import force_option, no_cache_option, refresh_o
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
     from nyl.git.config import Identity
-    from nyl.report.documents import Target
+    from nyl.report.report_files import Target
 
 
 @click.command("publish-tree", epilog=examples("nyl publish-tree --target staging"))

@@ -12,7 +12,7 @@ from nyl.cli.shared.tree_options import TreeChoice, force_option, tree_options
 
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
-    from nyl.report.documents import Target
+    from nyl.report.report_files import Target
 
 
 @click.command(

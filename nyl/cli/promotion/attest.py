@@ -22,7 +22,7 @@ from nyl.cli.shared.run_options import approver_options
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
     from nyl.git.config import Identity
-    from nyl.report.documents import Target
+    from nyl.report.report_files import Target
 
 
 @click.command(

@@ -40,11 +40,12 @@ from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Facts, Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.approvers import ApproverLookup
-from nyl.report.documents import Target, json_text, report_document
+from nyl.report.documents import json_text, report_document
 from nyl.report.listings import listing_text, plain_data
 from nyl.report.plain_progress import Arrangement, PlainProgress
 from nyl.report.printed_warnings import PrintedWarnings
 from nyl.report.progress import Progress, ProgressMode, progress_view, streams_output
+from nyl.report.report_files import Target
 from nyl.report.terminal import formatting_for, lines, one_line
 from nyl.report.text import report_chunks, without_streamed_output
 

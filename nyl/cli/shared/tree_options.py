@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from nyl.engine.model.results import Report
     from nyl.engine.trees.requests import ReleaseRequest
     from nyl.kubernetes.declared.session import RenderOptions
-    from nyl.report.documents import Target
+    from nyl.report.report_files import Target
 
 _Result = TypeVar("_Result")
 _Function = TypeVar("_Function", bound=Callable[..., Any])

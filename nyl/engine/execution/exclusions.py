@@ -19,7 +19,7 @@ from nyl.units.driver import ExecutionContext
 from nyl.units.inputs import Exclusion
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.terraform.analysis.terragrunt.exclusions import ALLOW_TEARDOWN
-from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.inputs import SOURCE
 from nyl.units.terraform.terragrunt.binary import find_terragrunt
 from nyl.units.terraform.terragrunt.session import evaluate_exclusion

@@ -24,9 +24,9 @@ from nyl.state.model.documents import DesiredUnit
 from nyl.units.inputs import Exclusion, Inputs
 from nyl.units.source_tree import submodule_of
 from nyl.units.sources import source_field
-from nyl.units.terraform.analysis.configuration import RootVariables
 from nyl.units.terraform.analysis.terragrunt.config import UNIT_FILES, TerragruntConfig
 from nyl.units.terraform.analysis.terragrunt.exclusions import ALLOW_TEARDOWN, find_exclusion, listed_exclusion
+from nyl.units.terraform.analysis.variables import RootVariables
 from nyl.units.terraform.inputs import SOURCE
 
 

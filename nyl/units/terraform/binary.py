@@ -24,7 +24,7 @@ import mmap
 import os
 import re
 import zlib
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 from itertools import chain, product
@@ -40,19 +40,13 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.core.tool_result import NOT_ON_PATH
-from nyl.core.tracing import TracedError
-from nyl.project.files.version_files import (
-    VersionFile,
-    list_files,
-    module_version,
-    nearest_version_file,
-    read_file,
-)
+from nyl.project.files.version_files import VersionFile, list_files, module_version, nearest_version_file, read_file
 from nyl.units.commands.steps import interruption_reason, replace_private_json
 from nyl.units.context import UnitContext
 from nyl.units.driver import ExecutionContext, ResolvedUnit
-from nyl.units.outcomes import Failed, FailureCategory, Uncertain
+from nyl.units.outcomes import FailureCategory
 from nyl.units.source_tree import SourceTree
+from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.inputs import SOURCE
 
 COLLECT_RARELY = {"GOGC": "400", "GOMEMLIMIT": "512MiB"}
@@ -71,27 +65,6 @@ _MAIN_PACKAGE = {
 }
 _BUILD_INFO_BYTES = 16 * 1024 * 1024
 """How far from the end of an executable to search for Go's build information. It precedes about 3 MiB of data."""
-_CONST_ATTRIBUTE = re.compile(rb'\bconst"?\s*[=:]')
-"""Matches `const = true`, or `"const": true` in JSON, with which Terraform evaluates a variable while loading."""
-_ALWAYS_ACCEPT_VAR_FILE = ("init", "plan", "apply", "destroy", "refresh", "import", "console")
-_COMMANDS_LOADING_MODULE = (
-    *("get", "graph", "show", "taint", "test", "validate", "providers", "providers lock", "providers mirror"),
-    *("providers schema", "state mv", "state pull", "state push", "state replace-provider", "state rm"),
-)
-_COMMANDS_LOADING_BACKEND = (
-    *("force-unlock", "output", "untaint", "state list", "state show"),
-    *("workspace delete", "workspace list", "workspace new", "workspace select"),
-)
-_ACCEPT_VAR_FILE_SINCE = {
-    "terraform": dict.fromkeys((*_COMMANDS_LOADING_MODULE, "modules", "query"), (1, 15)),
-    "tofu": dict.fromkeys((*_COMMANDS_LOADING_MODULE, *_COMMANDS_LOADING_BACKEND), (1, 8)),
-}
-"""The first version in which each of the other commands accepts `-var-file`. Earlier versions reject it.
-
-OpenTofu 1.8 and Terraform 1.15 evaluate variables while they load a module (in module sources and, for OpenTofu, in the
-backend and encryption blocks), so most commands need the option.
-"""
-_EPHEMERAL_SINCE = {"terraform": (1, 10), "tofu": (1, 11)}
 _PRODUCTS = {"terraform": "Terraform", "tofu": "OpenTofu"}
 _VERSION_MANAGERS = {
     "tfenv and tofuenv": (
@@ -118,55 +91,6 @@ _VERSION_MANAGERS = {
 """
 _ANY_VERSION = "[0-9]*.[0-9]*.[0-9]*"
 _MAX_LISTED = 8
-
-
-class TerraformError(TracedError):
-    """Aborts an operation. `interrupted` means that the tool did not finish, so its effects are unknown."""
-
-    def __init__(
-        self,
-        why: str,
-        category: FailureCategory = FailureCategory.EXECUTION,
-        *,
-        retryable: bool = True,
-        interrupted: bool = False,
-        detail: str = "",
-        exit_code: int | None = None,
-    ) -> None:
-        super().__init__(why)
-        self._failed = Failed(category, retryable, why, detail)
-        self._interrupted = interrupted
-        self.exit_code = exit_code
-        """The exit code of the command that failed. None if nyl diagnosed the problem itself."""
-        self.started = True
-        """False if the operation failed before it changed any resource."""
-        self.may_need_mocks = False
-        """Whether `init` or `plan` failed after nyl had removed Terragrunt's `mock_outputs`."""
-
-    @property
-    def is_unusable_tool(self) -> bool:
-        """Whether the executable is at fault, as opposed to a timeout or a cancellation."""
-        return self._failed.category in (FailureCategory.START, FailureCategory.VERSION)
-
-    def set_detail(self, detail: str) -> None:
-        """Replace the tool's error output."""
-        self._failed = replace(self._failed, detail=detail)
-
-    @property
-    def without_effect(self) -> Failed:
-        """This error as the outcome of a read-only operation, such as a plan."""
-        return replace(self._failed, started=False)
-
-    @property
-    def with_effect(self) -> Failed | Uncertain:
-        """This error as the outcome of an execution or a teardown, which may have changed resources."""
-        if self._interrupted:
-            return Uncertain(
-                self._failed.message,
-                has_rejected_state=self._failed.category is FailureCategory.BACKEND,
-                has_unfinished_actions=self._failed.category is FailureCategory.ACTION,
-            )
-        return replace(self._failed, started=self.started)
 
 
 class Binary(Struct, frozen=True, dict=True):
@@ -347,31 +271,6 @@ def planned_by(file: Path) -> str | None:
 def release(version: str) -> tuple[int, ...]:
     """Return a version's release numbers, for comparisons: `1.9.0-beta1` becomes `(1, 9, 0)`."""
     return tuple(map(int, re.findall(r"\d+", version)[:3]))
-
-
-def var_command(
-    program: str, arguments: tuple[str, ...], texts: Iterable[bytes], version: Callable[[], str]
-) -> tuple[str, ...]:
-    """Return the command in `arguments`, such as `("state", "mv")`, if it accepts `-var-file`, or else `()`.
-
-    `texts` are the root module's files. `version` may start a process, so it is only called when needed.
-    """
-    evaluates_early = program == "tofu" or any(_CONST_ATTRIBUTE.search(text) for text in texts)
-    since = _ACCEPT_VAR_FILE_SINCE[program] if evaluates_early else {}
-    for words in (arguments[:2], arguments[:1]):
-        command = " ".join(words)
-        if command in _ALWAYS_ACCEPT_VAR_FILE or (command in since and release(version()) >= since[command]):
-            return words
-    return ()
-
-
-def may_hold_ephemeral_variables(program: str, version: str, texts: Iterable[bytes]) -> bool:
-    """Return whether the module may declare ephemeral variables, which must be passed to `apply` again.
-
-    The JSON plan does not identify them and reports their defaults as values. Versions that support them accept all
-    variables again and compare them with the plan; older versions accept none.
-    """
-    return release(version) >= _EPHEMERAL_SINCE[program] and any(b"ephemeral" in text for text in texts)
 
 
 def _version_file(program: str, context: ExecutionContext, folder: Path) -> VersionFile | None:

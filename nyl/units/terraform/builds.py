@@ -5,18 +5,14 @@ from typing import Any
 
 from nyl.core.canonical import digest
 from nyl.core.structs import replace
-from nyl.units.commands.steps import (
-    arguments,
-    interruption_failure,
-    warn_about_killed_processes,
-    with_script_file,
-)
+from nyl.units.commands.steps import arguments, interruption_failure, warn_about_killed_processes, with_script_file
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import Planned
-from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.initialization import as_committed, file_errors
 from nyl.units.terraform.inputs import SOURCE
 from nyl.units.terraform.sensitive import mask_variables
-from nyl.units.terraform.workdir import as_committed, as_setup, file_errors
+from nyl.units.terraform.workdir import as_setup
 
 _NAME = "`prepare`"
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from nyl.core.tool_result import ToolResult
 from nyl.units.outcomes import FailureCategory
-from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.workdir import Workdir
 
 _LOCK_FIELD = re.compile(r"^\s*(ID|Operation|Who|Created):[ \t]*(\S.*?)\s*$", re.MULTILINE)

@@ -10,7 +10,7 @@ from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.text import enumerated
 from nyl.units.terraform.analysis.configuration import UNKNOWN, constant, parse_module
 from nyl.units.terraform.analysis.syntax import Expression, HclBlock
-from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.workdir import Workdir
 
 _MAX_LISTED = 3

@@ -31,7 +31,7 @@ from nyl.units.terraform.analysis.configuration import Module, parse_module
 from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend
 from nyl.units.terraform.inputs import SOURCE
 from nyl.units.terraform.overrides import Override, file_assignments, find_override
-from nyl.units.terraform.ownership import state_location
+from nyl.units.terraform.state_names import state_location
 from nyl.units.terraform.workdir import module_files
 from nyl.units.withheld import SCOPE, STOPPING, Preflight, Start, UnitOperation, Withheld, options_in
 

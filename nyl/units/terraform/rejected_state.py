@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from nyl.units.context import save_private_copy
-from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.sensitive import mask_state
 from nyl.units.terraform.workdir import Workdir
 

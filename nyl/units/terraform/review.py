@@ -19,17 +19,13 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import (
-    SUFFIXES,
-    Module,
-    read_backend_files,
-)
+from nyl.units.terraform.analysis.configuration import SUFFIXES, Module, read_backend_files
 from nyl.units.terraform.analysis.values import is_known
-from nyl.units.terraform.backend import LOCK_FILE
 from nyl.units.terraform.credentials import provisioners, unauthenticated_providers
 from nyl.units.terraform.discovery import SAMPLES
-from nyl.units.terraform.ownership import required_settings
+from nyl.units.terraform.plugin_cache import LOCK_FILE
 from nyl.units.terraform.root_module import RootModule
+from nyl.units.terraform.state_names import required_settings
 
 _CONFIGURED_BY_VARIABLES = ("cloud", "remote", "http", "pg", "kubernetes", "consul")
 """Backends whose location can come from environment variables."""

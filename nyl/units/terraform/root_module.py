@@ -30,21 +30,15 @@ from typing import Any
 from nyl.core.diagnostics import Location
 from nyl.units.inputs import DeclaredSource
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import (
-    UNKNOWN,
-    Module,
-    RootVariables,
-    automatic_var_files,
-    is_local_source,
-    read_backend_files,
-)
+from nyl.units.terraform.analysis.configuration import UNKNOWN, Module, is_local_source, read_backend_files
 from nyl.units.terraform.analysis.evaluation import Frame, Scope
 from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.syntax import HclBlock
 from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
 from nyl.units.terraform.analysis.terragrunt.state import generated_backends
 from nyl.units.terraform.analysis.values import ANY, CLONE, Value, either, is_known, options, text
-from nyl.units.terraform.ownership import state_name
+from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
+from nyl.units.terraform.state_names import state_name
 
 
 class RootModule:

@@ -17,10 +17,11 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import Failed, FailureCategory
-from nyl.units.terraform.backend import plugin_cache_for_init
-from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.initialization import Preparation, Purpose, open_workdir
+from nyl.units.terraform.plugin_cache import plugin_cache_for_init
 from nyl.units.terraform.sensitive import mask_variables
-from nyl.units.terraform.workdir import Preparation, Purpose, Workdir, open_workdir
+from nyl.units.terraform.workdir import Workdir
 
 _NEEDS_ACCESS = (
     "Module not installed",

@@ -22,7 +22,7 @@ from typing import Any
 
 from nyl.units.context import UnitContext
 from nyl.units.outcomes import FailureCategory
-from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.overrides import file_assignments, option_assignments
 from nyl.units.terraform.sensitive import assignments, variable_files
 from nyl.units.terraform.workdir import Workdir

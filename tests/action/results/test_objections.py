@@ -5,7 +5,7 @@ from nyl.action.results.comments import objections_alert, with_objections
 from nyl.action.results.outcomes import StepReport
 from nyl.core.exits import Exit
 from nyl.engine.rules.comment_approvals import Objection
-from nyl.report.documents import WrittenReport
+from nyl.report.report_files import WrittenReport
 
 
 def test_only_a_unit_that_waits_is_explained():

@@ -9,7 +9,7 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.core.system import surroundings
-from nyl.report.documents import WrittenReport
+from nyl.report.report_files import WrittenReport
 from tests.github.events import context, pull_request, variables
 
 AUTO, ALWAYS, NEVER, CHANGES = CommentMode

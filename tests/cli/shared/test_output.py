@@ -9,7 +9,7 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport
-from nyl.report.documents import Target, TargetForm
+from nyl.report.report_files import Target, TargetForm
 from tests.report.builders import reconciled, section, unit, warning
 from tests.report.markdown.reports import six_hundred
 

@@ -20,7 +20,7 @@ from nyl.engine.rules.takeover import take_over
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Attempts, DeletionReason, Work
 from nyl.units.claims import ABSENT
-from nyl.units.terraform.ownership import state_name
+from nyl.units.terraform.state_names import state_name
 from tests.engine.builders import EARLIER, HOLD, NOW, check, environment, failed, observed, run_ref, unit
 from tests.engine.commits import Commits, MemoryStates, applied, at_commit, script, state_of, tofu
 from tests.engine.rules.tables import OMISSION, REQUESTED, table, with_identity

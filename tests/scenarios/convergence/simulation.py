@@ -7,7 +7,7 @@ from pathlib import Path
 
 from nyl.action.stages.job_rules import EarlyPlan, Jobs, jobs_after
 from nyl.core.exits import Exit
-from nyl.report.documents import written_report
+from nyl.report.report_files import written_report
 from tests.scenarios.convergence import steps
 from tests.scenarios.convergence.history import (
     NOT_IDEMPOTENT,

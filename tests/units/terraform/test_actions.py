@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from nyl.units.terraform.applies import ApplyMessages
+from nyl.units.terraform.apply_output import ApplyMessages
 
 ACTION = "action.local_command.notify"
 TRIGGER = {"resource": {"addr": "db.main"}, "trigger_index": 0, "actions_index": 0, "trigger_event": "AfterCreate"}

@@ -9,9 +9,9 @@ from zipfile import ZipFile
 import pytest
 
 from nyl.units.outcomes import Failed, Removed
-from nyl.units.terraform.backend import cache_variables, lock_plugin_cache, plugin_cache_for_init
-from nyl.units.terraform.binary import TerraformError
-from nyl.units.terraform.workdir import prepared
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.initialization import prepared
+from nyl.units.terraform.plugin_cache import cache_variables, lock_plugin_cache, plugin_cache_for_init
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, Module
 

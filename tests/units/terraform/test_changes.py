@@ -9,17 +9,10 @@ from typing import Any
 import pytest
 
 from nyl.units.outcomes import Failed, Succeeded
-from nyl.units.terraform.binary import TerraformError
-from nyl.units.terraform.changes import (
-    JSON_HOOKS,
-    Change,
-    ModuleDeclarations,
-    PlanUnreadable,
-    cache_declarations,
-    cached_declarations,
-    read_plan,
-)
-from nyl.units.terraform.workdir import prepared
+from nyl.units.terraform.changes import JSON_HOOKS, Change, PlanUnreadable, read_plan
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.initialization import prepared
+from nyl.units.terraform.module_declarations import ModuleDeclarations, cache_declarations, cached_declarations
 from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module
 
 PLAN: dict[str, Any] = {

@@ -16,9 +16,9 @@ from zipfile import ZipFile
 
 import pytest
 
-from nyl.units.terraform.binary import TerraformError
 from nyl.units.terraform.checksums import package_checksum, read_lock_file
-from nyl.units.terraform.workdir import prepared
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.initialization import prepared
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, Module
 

@@ -13,8 +13,8 @@ import pytest
 from nyl.core.process.cancellation import CancellationToken
 from nyl.units.context import UnitContext
 from nyl.units.outcomes import Failed, Succeeded, Uncertain
-from nyl.units.terraform.backend import lock_cache_directory
-from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.plugin_cache import lock_cache_directory
 from tests.support.tools import terraform
 from tests.units.building import VARIABLES
 from tests.units.terraform.modules import LOCAL, Module

@@ -8,8 +8,8 @@ import pytest
 
 from nyl.core.schemas import Validator
 from nyl.units.outcomes import Failed, FailureCategory, Removed
-from nyl.units.terraform.binary import may_hold_ephemeral_variables
 from nyl.units.terraform.driver import TerraformDriver
+from nyl.units.terraform.variable_support import may_hold_ephemeral_variables
 from tests.units.terraform.modules import LOCAL, SIZED, Module
 
 LOGGING = '#!/bin/sh\nprintf "%s\\n" "$@" >> "$HOME/argv"\nenv >> "$HOME/environ"\nexec "$REAL" "$@"\n'

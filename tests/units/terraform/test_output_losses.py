@@ -6,7 +6,8 @@ from enum import Enum, auto
 import pytest
 
 from nyl.units.outcomes import Failed, OutputLoss, ResourceAction, ResourceChange
-from nyl.units.terraform.changes import JSON_HOOKS, loses_key, output_losses, read_plan, stops_readers
+from nyl.units.terraform.changes import JSON_HOOKS, read_plan
+from nyl.units.terraform.lost_outputs import loses_key, output_losses, stops_readers
 from tests.units.terraform.modules import LOCAL, Module
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.units.claims import ClaimSource
-from nyl.units.terraform.ownership import declared_state, state_name
+from nyl.units.terraform.state_names import declared_state, state_name
 
 S3 = {"bucket": "b", "key": "k"}
 

@@ -16,7 +16,7 @@ from nyl.project.units import OutputDeclaration
 from nyl.units.driver import ReceiptFacts
 from nyl.units.execution import native
 from nyl.units.outcomes import Failed, FailureCategory, NativeCommand, Removed, Succeeded, Uncertain, Verified
-from nyl.units.terraform.applies import ApplyMessages
+from nyl.units.terraform.apply_output import ApplyMessages
 from nyl.units.terraform.options import lock_options
 from tests.support.servers.state_server import StateServer, state_server
 from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module

@@ -2,8 +2,8 @@
 
 import pytest
 
-from nyl.units.terraform.binary import TerraformError
-from nyl.units.terraform.workdir import prepared
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.initialization import prepared
 from tests.support.environment import clean_environment
 from tests.support.process.processes import run_git
 from tests.support.servers import http_git

@@ -9,11 +9,11 @@ import pytest
 
 from nyl.core.masking import Masker
 from nyl.units.outcomes import Failed, FailureCategory
-from nyl.units.terraform.binary import TerraformError
 from nyl.units.terraform.driver import OpenTofuDriver
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.initialization import prepared
 from nyl.units.terraform.ownership import read_state
 from nyl.units.terraform.plans import make_plan
-from nyl.units.terraform.workdir import prepared
 from tests.support import tools
 from tests.support.servers.state_server import StateServer, state_server
 from tests.units.terraform.modules import SHOWN, SIZED, Module

@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.tool_result import ToolResult
-from nyl.units.terraform.workdir import cannot_create_state
+from nyl.units.terraform.initialization import cannot_create_state
 
 
 @pytest.mark.parametrize(

@@ -15,15 +15,9 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import (
-    SUFFIXES,
-    UNKNOWN,
-    RootVariables,
-    automatic_var_files,
-    read_module,
-    version_files,
-)
+from nyl.units.terraform.analysis.configuration import SUFFIXES, UNKNOWN, read_module, version_files
 from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan, cached_scan
+from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
 
 __all__ = ["discover_inputs", "is_alternative_file", "version_files"]
 

@@ -22,8 +22,9 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.units.inputs import DiscoveredInputs
 from nyl.units.source_tree import ResolvedPath, SourceTree
-from nyl.units.terraform.analysis.configuration import UNKNOWN, RootVariables
+from nyl.units.terraform.analysis.configuration import UNKNOWN
 from nyl.units.terraform.analysis.values import Value
+from nyl.units.terraform.analysis.variables import RootVariables
 
 _T = TypeVar("_T")
 _Query: TypeAlias = tuple[str, str]

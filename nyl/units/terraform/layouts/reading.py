@@ -14,7 +14,8 @@ from nyl.core.sentences import Sentence
 from nyl.core.yaml.io import load_documents
 from nyl.project.files.paths import ancestor_directories
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import automatic_var_files, read_backend_files
+from nyl.units.terraform.analysis.configuration import read_backend_files
+from nyl.units.terraform.analysis.variables import automatic_var_files
 from nyl.units.terraform.discovery import SAMPLES, Role, source_files
 from nyl.units.terraform.layouts import atlantis
 from nyl.units.terraform.layouts.argument_files import VARIABLE_SUFFIXES

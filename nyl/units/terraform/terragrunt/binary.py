@@ -9,7 +9,8 @@ from nyl.core.tool_result import NOT_ON_PATH
 from nyl.units.commands.steps import replace_private_json
 from nyl.units.driver import ExecutionContext
 from nyl.units.outcomes import FailureCategory
-from nyl.units.terraform.binary import Binary, TerraformError, version_cache_file
+from nyl.units.terraform.binary import Binary, version_cache_file
+from nyl.units.terraform.error import TerraformError
 
 _VERSION = re.compile(r"terragrunt version v?((\d+)\.\d+\S*)")
 

@@ -38,7 +38,8 @@ from nyl.units.terraform.analysis.terragrunt.config import strings
 from nyl.units.terraform.analysis.terragrunt.exclusions import lists_action
 from nyl.units.terraform.analysis.values import ANY
 from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend, read_backend
-from nyl.units.terraform.binary import Binary, TerraformError
+from nyl.units.terraform.binary import Binary
+from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.terragrunt import relay
 from nyl.units.terraform.terragrunt.binary import find_terragrunt
 from nyl.units.terraform.terragrunt.checks import (

@@ -6,8 +6,8 @@ from typing import Any
 from nyl.core.diagnostics import Location
 from nyl.units.source_analysis import Link, Links
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import RootVariables
 from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig
+from nyl.units.terraform.analysis.variables import RootVariables
 
 
 def read_links(spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Links:

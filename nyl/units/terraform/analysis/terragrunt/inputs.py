@@ -19,15 +19,16 @@ from typing import Any
 from nyl.core.diagnostics import Diagnostic, Location
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import Module, RootVariables, version_files
+from nyl.units.terraform.analysis.configuration import Module, version_files
 from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.input_discovery import discover_inputs
-from nyl.units.terraform.analysis.scan import can_move, path_warnings, untracked_warning
+from nyl.units.terraform.analysis.scan_warnings import can_move, path_warnings, untracked_warning
 from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
 from nyl.units.terraform.analysis.terragrunt.exclusions import find_exclusion
 from nyl.units.terraform.analysis.terragrunt.module_version import passed_version_variables
 from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, passed_state_variables
 from nyl.units.terraform.analysis.values import ANY, CLONE
+from nyl.units.terraform.analysis.variables import RootVariables
 
 # Captures `../vpc` in `module "vpc" { source = "../vpc" }`.
 _LOCAL_MODULE_SOURCE = re.compile(r'\bmodule\b[^{\n]*\{.*?\bsource"?\s*[=:]\s*"(\.\.?/[^"]*)"', re.DOTALL)

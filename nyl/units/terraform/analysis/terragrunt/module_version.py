@@ -9,10 +9,10 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from nyl.units.terraform.analysis.configuration import RootVariables
 from nyl.units.terraform.analysis.terragrunt.config import CHECKOUT_NAME, TerragruntConfig
 from nyl.units.terraform.analysis.terragrunt.state import passed_variables
 from nyl.units.terraform.analysis.values import ANY, Value
+from nyl.units.terraform.analysis.variables import RootVariables
 
 _VERSION = re.compile(r"[?&](?:ref|rev|version)=([^&]*)")
 

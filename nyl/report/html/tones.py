@@ -1,0 +1,56 @@
+"""Give each status its colour and urgency."""
+
+from enum import StrEnum
+
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.exits import Exit
+
+
+class Tone(StrEnum):
+    """The CSS class that gives a status its colour and symbol, most urgent first."""
+
+    BAD = "bad"
+    WARN = "warn"
+    WAIT = "wait"
+    OK = "ok"
+    IDLE = "idle"
+
+
+_FAILING = "failing"
+"""The status of a deployed unit or environment with a failed attestation."""
+_STATUSES = {
+    Tone.BAD: ("error", "uncertain", "failed", _FAILING, "fail"),
+    Tone.WARN: (
+        "not initialized",
+        "drifted",
+        "awaiting-approval",
+        "held",
+        "pending-teardown",
+        "incomplete",
+        "degraded",
+        "unhealthy",
+        "warning",
+    ),
+    Tone.WAIT: ("running", "tearing-down", "blocked", "outdated", "not deployed", "unchecked", "ready", "pending"),
+    Tone.IDLE: ("waiting",),
+    Tone.OK: ("current", "executed", "imported", "recovered", "clean", "pass", "healthy"),
+}
+"""The statuses of each tone. They are listed from most to least urgent, and `_rank_of` sorts in this order."""
+_TONES = {status: tone for tone, statuses in _STATUSES.items() for status in statuses}
+_RANKS = {status: rank for rank, status in enumerate(_TONES)}
+
+
+def _tone_of(status: str) -> Tone:
+    """Return the tone of a unit state, run result, attestation result or health."""
+    return _TONES.get(status.lower(), Tone.IDLE)
+
+
+def _rank_of(status: str) -> int:
+    """Return a sort key that puts the most urgent status first."""
+    return _RANKS.get(status.lower(), len(_RANKS))
+
+
+def _diagnostic_status(diagnostic: Diagnostic) -> str:
+    """Return a diagnostic's severity, or `blocked` for an error that only means waiting."""
+    waits = diagnostic.severity is Severity.ERROR and diagnostic.code.exit is Exit.WAITING
+    return "blocked" if waits else diagnostic.severity.value

@@ -1,0 +1,147 @@
+"""Delay the tool's output until it can be masked."""
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from nyl.core.masking import Masker
+from nyl.core.structs import replace
+from nyl.core.tool_result import ToolResult
+from nyl.units.context import UnitContext
+from nyl.units.driver import ExecutionContext
+from nyl.units.streams import LastLines, Sink, Transcript
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.helm_releases import without_quoted_objects, without_release_metadata
+
+_MAX_HELD_BYTES = 32 * 1024 * 1024
+_RESOURCE_ID = re.compile(rb" \[\w+=.*")
+"""The end of a progress message, such as ` [id=vpc-1]`."""
+_INSTANCE_KEY = re.compile(rb'\["(?:\\.|[^"\\])*"\]')
+"""A `for_each` key in an address. It can be an unmarked copy of a sensitive value."""
+_ERRORS_WITHHELD = (
+    "(nyl: the plan's errors are not shown, because they may contain sensitive values. To see them, set TF_LOG=error "
+    "and list TF_LOG in spec.env.optional.)"
+)
+
+
+class HeldOutput:
+    """Delays the tool's output until the sensitive values in it can be masked. A plan uses it like this:
+
+        with held.from_first_error():  # or `before_state_is_masked`, if the state has not been read yet
+            result = workdir.run("plan", translate=held.after_progress)
+        result = held.release_errors(result)
+        mask_plan(workdir, plan)
+        held.release()
+
+    Standard output goes through `after_progress`, which prints the progress messages, and holds the rest in `data`
+    until `release`. An apply calls `hold` directly, for its outputs.
+
+    Standard error is held until `release_errors`: from the first error on, or all of it in `before_state_is_masked`.
+    For that, both context managers replace the context's `sink`, the function that prints a line. Only a `UnitContext`
+    has a `sink`. With any other context, no line is delayed.
+    """
+
+    def __init__(self, context: ExecutionContext) -> None:
+        self._context = context
+        self.data = bytearray()
+        self._held_errors: list[str] = []
+        self._progress: Transcript | None = None
+        """Inside `before_state_is_masked`, prints the progress messages, which the context's `sink` would hold."""
+        self._shown: LastLines | None = None
+        """Prints lines to the original `sink`, and remembers the last ones for the command's result."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether `data` has every line that was held."""
+        return len(self.data) < _MAX_HELD_BYTES
+
+    def hold(self, line: bytes) -> str | None:
+        """Keep a line for `release`. Returns the text to print now, which is None for a `UnitContext`."""
+        if self.is_complete:
+            self.data += line + b"\n"
+        return None if isinstance(self._context, UnitContext) else line.decode(errors="replace")
+
+    def after_progress(self, line: bytes) -> str | None:
+        """Return a line of `plan` to print now, or None. The progress messages end at the first blank line."""
+        if self.data or not line.strip():
+            return self.hold(line)
+        if self._progress is None:  # The state is masked already, so the message can keep its IDs.
+            return line.decode(errors="replace")
+        message = _INSTANCE_KEY.sub(b"[...]", line)
+        if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # the ID continues on the next line
+            return self.hold(line)
+        self._progress.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
+        return None
+
+    @contextmanager
+    def before_state_is_masked(self) -> Iterator[None]:
+        """Keep all of standard error, and remove resource IDs and `for_each` keys from the progress messages."""
+        context = self._context
+        assert isinstance(context, UnitContext)
+        sink = context.sink
+        self._shown = LastLines(context.sink)
+        context.sink = self._held_errors.append
+        self._progress = Transcript(self._shown, context.masker)
+        try:
+            yield
+        except TerraformError:
+            # After a timeout or cancellation, no command can read the state, so the errors cannot be masked.
+            if self._held_errors:
+                self._shown(_ERRORS_WITHHELD)
+            raise
+        finally:
+            context.sink = sink
+            self._progress = None
+
+    @contextmanager
+    def from_first_error(self) -> Iterator[None]:
+        """Keep all lines from the first error on.
+
+        A Helm error can quote a Kubernetes object with secrets over several lines, which are removed together.
+        """
+        context = self._context
+        if not isinstance(context, UnitContext):
+            yield
+            return
+        sink = context.sink
+        shown = self._shown = LastLines(sink)
+
+        def keep_errors(line: str) -> None:
+            if self._held_errors or "Error: " in line:
+                self._held_errors.append(line)
+            else:
+                shown(line)
+
+        context.sink = keep_errors
+        try:
+            yield
+        except TerraformError:
+            self._show_errors(shown, context.masker)
+            raise
+        finally:
+            context.sink = sink
+
+    def release_errors(self, result: ToolResult) -> ToolResult:
+        """Show the errors that were kept, and return the result with its last lines masked again."""
+        shown = self._shown
+        if shown is None or not isinstance(self._context, UnitContext):
+            return result
+        self._show_errors(shown, self._context.masker)
+        shown.mask_again(self._context.masker)
+        return replace(result, last_line="".join(shown.lines[-1:]), last_lines=shown.lines, last_output=shown.text)
+
+    def release(self) -> None:
+        """Print the lines in `data`, masked, and clear it."""
+        if isinstance(self._context, UnitContext):
+            _show(without_release_metadata(bytes(self.data)), self._context.sink, self._context.masker)
+        self.data.clear()
+
+    def _show_errors(self, sink: Sink, masker: Masker) -> None:
+        errors = without_quoted_objects("".join(f"{line}\n" for line in self._held_errors))
+        _show(errors.encode(), sink, masker)
+
+
+def _show(output: bytes, sink: Sink, masker: Masker) -> None:
+    transcript = Transcript(sink, masker)
+    transcript.feed(output)
+    transcript.close()

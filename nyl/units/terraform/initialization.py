@@ -1,0 +1,346 @@
+"""Initialize a unit's root module."""
+
+import os
+import re
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from enum import Enum
+from pathlib import Path
+
+from msgspec import Struct
+
+from nyl.core.structs import replace
+from nyl.core.tool_result import ToolResult
+from nyl.git.worktree.scans import remove
+from nyl.units.commands.steps import write_private_json
+from nyl.units.context import UnitContext, show_progress
+from nyl.units.driver import ExecutionContext, ResolvedUnit
+from nyl.units.outcomes import FailureCategory
+from nyl.units.terraform.backend import BACKEND_RECORD, DEFAULT_WORKSPACE, check_backend, write_backend_block
+from nyl.units.terraform.binary import COLLECT_RARELY, PRIVATE, Binary, path_variable, select_binary
+from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.inputs import SOURCE
+from nyl.units.terraform.plugin_cache import (
+    LOCK_FILE,
+    cache_variables,
+    lock_plugin_cache,
+    locked_providers,
+    plugin_cache_for_init,
+)
+from nyl.units.terraform.workdir import _INIT, _REAL_BACKEND, Workdir, _backend_options, module_files
+
+_MAX_SOCKET_DIRECTORY = 80
+"""Providers listen on a Unix socket in TMPDIR, and a socket's whole path is limited to about 104 bytes."""
+_DATA = ".terraform"
+"""The default data directory. It is part of a downloaded module's `path.module`, which ends up in states."""
+_BACKEND_FILE = "nyl_backend.tf"
+_SCRATCH_FILE = "zz_nyl_override.tf"
+"""Override files apply in lexical order, and this one must be last."""
+_CANNOT_CREATE_STATE = re.compile(r'loading state:? (failed to lock azure state|writing "gs://[^"]+\.tflock" failed)')
+"""During `init`, the azurerm and gcs backends take the lock only to create a state that they did not find."""
+
+
+class Purpose(Enum):
+    """The operation for which a module is initialized. Terragrunt's `exclude` can forbid `APPLY` and `DESTROY`."""
+
+    VALIDATE = "validate"
+    """Skips `init`. The caller runs it, without the backend."""
+    INSPECT = "inspect"
+    """A plan, or any other operation that does not validate, apply or destroy."""
+    APPLY = "apply"
+    DESTROY = "destroy"
+
+
+class Preparation(Struct, frozen=True):
+    """How to initialize a module."""
+
+    purpose: Purpose = Purpose.INSPECT
+    before_init: "Callable[[Workdir], None] | None" = None
+    """Called once the module's files exist: before `init`, or after it with Terragrunt, which generates them."""
+    keeps_mocks: bool = False
+    """Whether Terragrunt may use `mock_outputs`."""
+    may_lack_state: bool = False
+    """Whether to use an empty scratch state if `init` cannot create a missing one. Never apply such a plan."""
+
+
+def prepared(program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None) -> Workdir:
+    """Initialize a unit's module and select its workspace, without creating it. Raises TerraformError."""
+    with file_errors():
+        return _prepare(program, unit, context, how or Preparation(), ExitStack())
+
+
+@contextmanager
+def open_workdir(
+    program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None
+) -> Iterator[Workdir]:
+    """Initialize a module, and delete the generated files on exit because they include backend credentials."""
+    directory = context.located(unit.spec["source"]["path"], SOURCE)
+    generated = [name for name in (LOCK_FILE, _BACKEND_FILE, _SCRATCH_FILE) if not os.path.lexists(directory / name)]
+    cleanup = ExitStack()
+    try:
+        with file_errors():
+            workdir = _prepare(program, unit, context, how or Preparation(), cleanup)
+        yield workdir
+    finally:
+        with suppress(OSError):
+            cleanup.close()
+        for name in (_DATA, *([".terragrunt-cache"] if unit.spec.get("terragrunt") else []), *generated):
+            with suppress(OSError):  # must not hide the result; the checkout is reset before its next use
+                remove(directory / name)
+
+
+def as_committed(program: str, unit: ResolvedUnit, context: ExecutionContext) -> Workdir:
+    """Return a unit's module for reading its files. Its tool has not been selected, so it cannot run commands."""
+    directory = context.located(unit.spec["source"]["path"], SOURCE)
+    binary = Binary(program, Path(program))
+    return Workdir(unit, context, binary, directory, directory / _DATA, {}, _var_files(unit, context))
+
+
+def with_workspace(workdir: Workdir) -> Workdir:
+    """Create the unit's workspace if it does not exist. Call it before writing state. Raises TerraformError."""
+    if workdir.workspace_exists:
+        return workdir
+    with file_errors():
+        (workdir.folder / _SCRATCH_FILE).unlink()
+        (workdir.data / _REAL_BACKEND).replace(workdir.data / BACKEND_RECORD)
+    result = workdir.run("workspace", "new", "-no-color", workdir.workspace)
+    if result.exit_code != 0:
+        raise workdir.failed("workspace new", result)
+    return replace(workdir, workspace_exists=True)
+
+
+@contextmanager
+def file_errors() -> Iterator[None]:
+    """Convert OSError to TerraformError."""
+    try:
+        yield
+    except OSError as error:  # such as a full disk or a read-only cache
+        raise TerraformError(f"the module could not be prepared: {error}", FailureCategory.START) from error
+
+
+def cannot_create_state(result: ToolResult) -> bool:
+    """Return whether `init` found no state and failed to create one, as it does with read-only credentials."""
+    words = " ".join(result.last_lines).split()  # the tools wrap a diagnostic's detail
+    return result.exit_code != 0 and bool(_CANNOT_CREATE_STATE.search(" ".join(words)))
+
+
+def _prepare(
+    program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation, cleanup: ExitStack
+) -> Workdir:
+    if isinstance(context, UnitContext):
+        context.stops_with_sigint = True  # other signals would kill the providers
+    directory = Path(os.path.realpath(context.located(unit.spec["source"]["path"], SOURCE)))
+    if not (unit.spec.get("terragrunt") or any(module_files(directory))):
+        raise TerraformError("the directory in spec.source.path contains no .tf file", FailureCategory.START)
+    data = directory / _DATA
+    if os.path.lexists(data):  # committed by accident; it would select someone's backend and workspace
+        remove(data)
+    unit, binary = select_binary(program, unit, context, directory)
+    workdir = Workdir(unit, context, binary, directory, data, _tool_variables(unit, context), _var_files(unit, context))
+    workdir = workdir.with_variables(**path_variable(binary, context.variables, workdir.place("tool-bin")))
+    if unit.spec.get("terragrunt"):
+        return _prepare_with_terragrunt(workdir, how, cleanup)
+    return _prepare_without_terragrunt(workdir, how)
+
+
+def _prepare_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
+    spec = workdir.unit.spec
+    if "backendType" in spec:
+        write_backend_block(workdir.folder / _BACKEND_FILE, spec["backendType"])
+    if how.before_init is not None:
+        how.before_init(workdir)
+    if how.purpose is Purpose.VALIDATE:
+        return workdir
+    locked_before_init = locked_providers(workdir.folder)
+    # The pg backend creates its schema during `init`, and PostgreSQL rejects concurrent attempts, so run one at a time.
+    may_use_pg = any(b'"pg"' in text for text in workdir.module_texts.values())
+    workdir = _run_init(workdir, exclusive=may_use_pg, may_lack_state=how.may_lack_state)
+    check_backend(workdir.backend, workdir.workspace, spec.get("backendType"))
+    _warn_unpinned(workdir, locked_before_init)
+    init_found_no_state = not workdir.workspace_exists
+    if init_found_no_state:
+        _use_scratch_state(workdir)
+    elif _is_workspace_missing(workdir):
+        workdir = _set_backend_aside(workdir)
+        _use_scratch_state(workdir)
+    return workdir
+
+
+def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitStack) -> Workdir:
+    """Terragrunt assembles the module in its cache, so the module's directory is known only after `init`."""
+    from nyl.units.terraform.terragrunt.session import TerragruntSession
+
+    session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
+    if how.purpose is Purpose.VALIDATE:
+        return replace(workdir, terragrunt=session)
+    # A teardown ignores the deployed commit's `exclude` blocks in a preview, or if nyl has checked the newer ones.
+    obeys_exclusions = not isinstance(workdir.context, UnitContext) or workdir.context.obeys_exclusions
+    if obeys_exclusions and how.purpose is not Purpose.INSPECT:
+        session.check_not_excluded(how.purpose.value)
+    if not how.keeps_mocks:
+        cleanup.callback(session.mocks.restore)
+        session.mocks.remove()
+    locked_before_init = locked_providers(workdir.folder)
+    # Do not assume an empty state if a hook runs after `init`: it may select another workspace, whose state exists.
+    may_lack_state = how.may_lack_state and not session.may_have_hook_after_init
+    workdir = replace(workdir, terragrunt=session)
+    backend_type = session.config.backend[0]  # for `pg`, see `_prepare_without_terragrunt`
+    workdir = _run_init(workdir, exclusive=backend_type == "pg", may_lack_state=may_lack_state)
+    if how.before_init is not None:
+        how.before_init(workdir)
+    if workdir.workspace_exists:
+        session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
+    else:  # `init` found no state, and could not create one
+        _use_scratch_state(workdir)
+    _warn_unpinned(workdir, locked_before_init)
+    return workdir
+
+
+def _run_init(workdir: Workdir, *, exclusive: bool, may_lack_state: bool) -> Workdir:
+    """Run `init` with the shared plugin cache. `exclusive` holds the cache's lock, so that other units wait.
+
+    If `may_lack_state` is set and the state cannot be created, the result has `workspace_exists=False`. The caller
+    then sets up the scratch state.
+    """
+    readonly = workdir.unit.spec.get("lockfile") == "readonly"
+    with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=exclusive, readonly=readonly) as variables:
+        workdir, result = _init_with_cache_fallback(workdir.with_variables(**variables))
+        if may_lack_state and _failed_to_create_own_state(workdir, result):
+            show_progress(workdir.context, "Planning with an empty state instead, which needs no write access.")
+            # Repeat `init`, because it stopped before it installed the providers.
+            workdir = _set_backend_aside(_in_init_directory(workdir))
+            workdir, result = _init_with_cache_fallback(workdir, "-backend=false")
+        if result.exit_code != 0:
+            raise _init_failure(workdir, result)
+    return _in_init_directory(workdir)
+
+
+def _in_init_directory(workdir: Workdir) -> Workdir:
+    """Return the working directory in which `init` ran. With Terragrunt, it is in Terragrunt's cache."""
+    if workdir.terragrunt is None:
+        return workdir
+    folder = workdir.terragrunt.folder
+    return replace(workdir, folder=folder, data=folder / workdir.environment["TF_DATA_DIR"])
+
+
+def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdir, ToolResult]:
+    """Run `init`, and repeat it with an empty plugin cache after a checksum error."""
+    result = _init_in_either_workspace(workdir, *arguments)
+    if result.exit_code != 0 and any("checksum" in line for line in result.last_lines):
+        # The lock file may accept a downloaded archive although it rejects the unpacked copy in the cache.
+        private = workdir.place("plugins")
+        private.mkdir(exist_ok=True)
+        workdir = workdir.with_variables(TF_PLUGIN_CACHE_DIR=str(private))
+        result = _init_in_either_workspace(workdir, *arguments)
+    return workdir, result
+
+
+def _init_in_either_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
+    """Run `init` in the default workspace, and if that fails, in the unit's workspace.
+
+    The unit's workspace may not exist yet, and then `init` would fail or create it, depending on the backend. But the
+    default workspace may be unsupported (`remote`, `cloud`) or access-restricted.
+    """
+    if not _declares_workspace(workdir):
+        return workdir.init(*arguments)
+    in_default = workdir.with_variables(TF_WORKSPACE="").init(*arguments)
+    if in_default.exit_code == 0 or _is_provider_error(in_default):
+        return in_default
+    in_declared = workdir.init(*arguments)
+    if in_declared.exit_code == 0:
+        return in_declared
+    # Both failed. If the default workspace merely has no state and the unit's workspace exists, the second error is
+    # the one that explains the failure.
+    if cannot_create_state(in_default) and not _is_workspace_missing(workdir):
+        return in_declared
+    return in_default
+
+
+def _is_provider_error(result: ToolResult) -> bool:
+    return any("provider" in line for line in result.last_lines if line.startswith("Error: "))
+
+
+def _init_failure(workdir: Workdir, result: ToolResult) -> TerraformError:
+    failure = workdir.failed("init", result)
+    if "backendType" in workdir.unit.spec and "Duplicate" in str(failure) and "backend" in str(failure):
+        return TerraformError("spec.backendType is set, but the module has a backend block; remove spec.backendType")
+    if _failed_to_create_own_state(workdir, result):
+        message = f"the Terraform state does not exist, and could not be created: {failure}"
+        return TerraformError(message, detail=failure.without_effect.detail, exit_code=result.exit_code)
+    return failure
+
+
+def _failed_to_create_own_state(workdir: Workdir, result: ToolResult) -> bool:
+    if not cannot_create_state(result):
+        return False
+    # Terragrunt prints the same error if a dependency has no state.
+    return workdir.terragrunt is None or workdir.terragrunt.failure("init", result) is None
+
+
+def _declares_workspace(workdir: Workdir) -> bool:
+    return "workspace" in workdir.unit.spec and workdir.workspace != DEFAULT_WORKSPACE
+
+
+def _is_workspace_missing(workdir: Workdir) -> bool:
+    """Return whether `spec.workspace` names a workspace that the backend does not list."""
+    if not _declares_workspace(workdir):
+        return False
+    result = workdir.read("workspace", "list", "-no-color", variables={**PRIVATE, "TF_WORKSPACE": ""})
+    if result.exit_code != 0:
+        raise workdir.failed("workspace list", result)
+    return workdir.workspace.encode() not in (line.strip(b"* ") for line in result.stdout.splitlines())
+
+
+def _set_backend_aside(workdir: Workdir) -> Workdir:
+    """Set aside the record of the backend, so that no command contacts it."""
+    (workdir.data / BACKEND_RECORD).replace(workdir.data / _REAL_BACKEND)
+    return replace(workdir, workspace_exists=False)
+
+
+def _use_scratch_state(workdir: Workdir) -> None:
+    """Run `init` again with a local backend in the temporary directory. The real backend must have been set aside."""
+    write_backend_block(workdir.folder / _SCRATCH_FILE, "local")
+    scratch = workdir.place("workspaces")
+    (scratch / workdir.workspace).mkdir(parents=True, exist_ok=True)
+    options = _backend_options(workdir, {"path": str(scratch / "default.tfstate"), "workspace_dir": str(scratch)})
+    with lock_plugin_cache(workdir.context):
+        result = workdir.read(*_INIT, *options, variables={**PRIVATE, "TF_CLI_ARGS_init": ""})
+        if result.exit_code != 0:
+            raise workdir.failed("init", result)
+
+
+def _warn_unpinned(workdir: Workdir, locked_before_init: frozenset[str]) -> None:
+    spec = workdir.unit.spec
+    warn = workdir.context.warn
+    program = "terragrunt" if workdir.terragrunt else workdir.binary.program
+    if unlocked := sorted(locked_providers(workdir.folder) - locked_before_init):
+        warn(
+            f"Providers that are not in {LOCK_FILE} can change version between runs: {', '.join(unlocked)}.",
+            f"run `{program} init` in {spec['source']['path']} and commit {LOCK_FILE}",
+        )
+    if "workspace" not in spec and not workdir.terragrunt and workdir.workspace != DEFAULT_WORKSPACE:
+        warn(
+            f"Workspace {workdir.workspace} is selected by the environment variable TF_WORKSPACE.",
+            "set spec.workspace, so that every run and the teardown use the same workspace",
+        )
+
+
+def _tool_variables(unit: ResolvedUnit, context: ExecutionContext) -> dict[str, str]:
+    """Return the environment variables that nyl sets. `spec.env` can override only the cache and memory settings."""
+    defaults = {**cache_variables(context), **COLLECT_RARELY}
+    if len(os.fsencode(context.variables["TMPDIR"])) > _MAX_SOCKET_DIRECTORY:
+        defaults["PLUGIN_UNIX_SOCKET_DIR"] = "/tmp"
+    variables = {name: value for name, value in defaults.items() if name not in context.variables}
+    if "workspace" in unit.spec:
+        variables["TF_WORKSPACE"] = unit.spec["workspace"]
+    return {**variables, "TF_DATA_DIR": _DATA, "TF_IN_AUTOMATION": "1", "TF_INPUT": "0", "CHECKPOINT_DISABLE": "1"}
+
+
+def _var_files(unit: ResolvedUnit, context: ExecutionContext) -> tuple[Path, ...]:
+    declared = tuple(context.located(path) for path in unit.spec.get("varFiles", ()))
+    values = unit.spec.get("variables", {})
+    if not values:
+        return declared
+    generated = context.temporary / "unit.tfvars.json"
+    write_private_json(generated, values)
+    return (*declared, generated)

@@ -1,0 +1,234 @@
+"""Name a Terraform state after its location."""
+
+import posixpath
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence
+from fnmatch import fnmatchcase
+from functools import partial
+from typing import Any
+from urllib.parse import parse_qsl, unquote
+
+from nyl.project.units import REFERENCE_KEYS
+from nyl.units.claims import ClaimSource
+from nyl.units.inputs import DeclaredSource
+from nyl.units.terraform.analysis.configuration import STATE_LOCATION, UNKNOWN, read_backend_files, read_module
+from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend
+from nyl.units.terraform.inputs import SOURCE
+
+_VARIABLE_PREFIX = {"cloud": "TF_CLOUD_", "http": "TF_HTTP_", "kubernetes": "KUBE_", "pg": "PG_"}
+"""These backends read a missing setting from the environment variable with this prefix and the setting's name."""
+_CONNECTION_VARIABLES = {"host": "PGHOST", "dbname": "PGDATABASE", "user": "PGUSER"}
+_CONNECTION_DEFAULTS = {"conn_str": "postgres://", "port": "5432"}
+"""The PostgreSQL client's variables and defaults. They affect only the `pg` backend."""
+SERVER_VARIABLES: Mapping[str, Mapping[str, tuple[str, ...]]] = {
+    "azurerm": {"environment": ("ARM_ENVIRONMENT",), "metadata_host": ("ARM_METADATA_HOSTNAME", "ARM_METADATA_HOST")},
+    "gcs": {"storage_custom_endpoint": ("GOOGLE_BACKEND_STORAGE_CUSTOM_ENDPOINT", "GOOGLE_STORAGE_CUSTOM_ENDPOINT")},
+    "pg": {"port": ("PGPORT",)},
+    "s3": {
+        "endpoint": ("AWS_ENDPOINT_URL_S3", "AWS_S3_ENDPOINT", "AWS_ENDPOINT_URL"),
+        "region": ("AWS_REGION", "AWS_DEFAULT_REGION"),
+    },
+}
+"""Backend -> setting -> the variables that point it at a non-default server, in order of precedence."""
+_PARTITION = re.compile(r"(cn|eusc|us-gov|[a-z]+-iso[a-z]?)-")
+"""The prefix of an AWS region whose bucket names are separate from those of the commercial regions."""
+_CONNECTION_KEYWORD = re.compile(r"(\w+)\s*=\s*('(?:\\.|[^'\\])*'|\S*)")
+"""One pair in a connection string such as `host=db dbname='my app'`."""
+_CONNECTION_URL = re.compile(r"(\w+://)(?:([^/]*)@)?([^/?]*)/?([^?]*)(.*)", re.DOTALL)
+"""The scheme, login, server, database and query of `postgres://me:secret@db:5432/app?sslmode=disable`."""
+_CREDENTIALS = re.compile(
+    r"(?<=://)[^/]*@|(?:^|[?& ])[\w-]*(?:user|pass|token|secret|sig|credential|auth|api_?key|ssl)[\w-]*\s*=\s*"
+    r"(?:'(?:\\.|[^'\\])*'|[^& ]*)",
+    re.IGNORECASE,
+)
+"""The `me:secret@` of a URL, or a parameter such as `?token=abc` or `password=abc`."""
+
+
+def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAULT_WORKSPACE) -> str | None:
+    """Return the name of a backend's state, or None if the settings do not determine its location.
+
+    Two configurations that address the same state get the same name. On S3, for example, the key `app` in the workspace
+    `dev` is the key `env:/dev/app` in the default workspace.
+    """
+    defaults = STATE_LOCATION.get(backend)  # each setting that locates the state -> its default, or None if required
+    if defaults is None:
+        return None
+    if backend == "local" and workspace != DEFAULT_WORKSPACE:
+        defaults = {"workspace_dir": None}
+    values = _location_settings(backend, settings, defaults)
+    if not all(isinstance(value, str) for value in values.values()):
+        return None
+    if backend == "local":
+        path = _local_path(values, workspace)
+        return f"Terraform state {path}" if posixpath.isabs(path) else None
+    if backend == "s3":
+        prefix = values.pop("workspace_key_prefix")
+        if workspace != DEFAULT_WORKSPACE:
+            values["key"] = posixpath.normpath(f"{prefix}/{workspace}/{values['key']}").lstrip("/")
+            workspace = DEFAULT_WORKSPACE
+    elif backend in ("cloud", "remote"):  # Both are named `cloud`, with the workspace's full name on the server.
+        fixed_workspace = values.pop("workspaces.name")
+        prefix = values.pop("workspaces.prefix", "")
+        if not fixed_workspace and workspace == DEFAULT_WORKSPACE:  # tags or a prefix select several workspaces
+            return None
+        backend = "cloud"
+        workspace = fixed_workspace or prefix + workspace
+    parts = [f"{name}={_without_credentials(name, value)}" for name, value in values.items() if value != defaults[name]]
+    if workspace != DEFAULT_WORKSPACE:
+        parts.append(f"workspace={workspace}")
+    return f"Terraform state {backend}({', '.join(parts)})"
+
+
+def state_location(backend: Backend, variables: Mapping[str, str]) -> Mapping[str, Any]:
+    """Return the settings that locate a state, completed from environment variables. They may contain credentials."""
+    from_variables = _settings_from_variables(backend.type, variables, variables.get)
+    non_empty = {name: value for name, value in from_variables.items() if value}
+    settings = {**_CONNECTION_DEFAULTS, **non_empty, **backend.settings}
+    return _location_settings(backend.type, settings, STATE_LOCATION.get(backend.type, {}))
+
+
+def required_settings(backend: str) -> list[str]:
+    """Return the settings without which a backend's state cannot be located."""
+    return [name for name, default in STATE_LOCATION.get(backend, {}).items() if default is None]
+
+
+def declared_state(program: str, spec: Mapping[str, Any], source: ClaimSource) -> tuple[str] | None:
+    """Return the name of a unit's state as its only claim, or None if the name depends on run-time values."""
+    if spec.get("terragrunt"):
+        return None
+    block = read_module(*source.paths[SOURCE], program).backend if SOURCE in source.paths else None
+    backend = block.name if block else spec.get("backendType")
+    overrides = spec.get("backend", {})
+    workspace = spec.get("workspace") or _spec_variable(spec, "TF_WORKSPACE") or DEFAULT_WORKSPACE
+    if backend is None or _is_reference(overrides) or not isinstance(workspace, str):
+        return None
+    if _spec_variable(spec, "TF_CLI_ARGS_init") or _spec_variable(spec, "TF_CLI_ARGS"):  # may contain -backend-config
+        return None
+    from_files = _backend_file_settings(spec.get("backendFiles", ()), source)
+    if from_files is None:
+        return None
+    from_variables = _settings_from_variables(backend, _listed_variables(spec), partial(_spec_variable, spec))
+    from_block = block.settings if block else {}
+    name = state_name(backend, {**from_variables, **from_block, **from_files, **overrides}, workspace)
+    return None if name is None else (name,)
+
+
+def _backend_file_settings(paths: Sequence[str], source: ClaimSource) -> Mapping[str, Any] | None:
+    if not paths:
+        return {}
+    if source.project_directory is None:
+        return None
+    project = DeclaredSource(*source.project_directory())
+    return read_backend_files(project.tree, map(project.locate, paths))
+
+
+def _location_settings(backend: str, settings: Mapping[str, Any], defaults: Mapping[str, str | None]) -> dict[str, Any]:
+    """Return the value of each setting in `defaults`, normalized for the `pg` and `s3` backends."""
+    values = {name: _nested_setting(settings, name) or default for name, default in defaults.items()}
+    if backend == "pg" and isinstance(values["conn_str"], str):
+        values["conn_str"] = _complete_connection(values["conn_str"], settings)
+    return values | _s3_settings(settings) if backend == "s3" else values
+
+
+def _nested_setting(settings: Any, name: str) -> Any:
+    """Look up a name such as `workspaces.name`. Stop at a value that is unknown until run time, and return it."""
+    for part in name.split("."):
+        if isinstance(settings, list) and settings:  # a nested block can be a list with one item
+            settings = settings[0]
+        if not isinstance(settings, Mapping) or _is_reference(settings):
+            return settings
+        settings = settings.get(part)
+    return settings
+
+
+def _is_reference(value: Mapping[str, Any]) -> bool:
+    """Return whether a value in the spec is a reference, such as `{fromUnit: ...}`."""
+    return bool(REFERENCE_KEYS.intersection(value))
+
+
+def _complete_connection(text: str, settings: Mapping[str, Any]) -> str | None:
+    """Add the host, port and database from `settings` to a PostgreSQL connection string that lacks them.
+
+    The URL `postgres:///app` can become `postgres://db:5432/app`, and the keyword form `dbname=app` can become
+    `dbname=app host=db port=5432`. Return None if an added value is unknown until run time.
+    """
+    url = _CONNECTION_URL.fullmatch(text)
+    if url is None:
+        given = {name: value.strip("'") for name, value in _CONNECTION_KEYWORD.findall(text)}
+    else:
+        scheme, login, server, database, query = url.groups("")
+        host = re.sub(r":\d*$", "", server)
+        port = "".join(re.findall(r":(\d+)$", server))
+        given = {"host": host, "port": port, "dbname": database, "user": unquote(login.partition(":")[0])}
+        given |= parse_qsl(query.removeprefix("?"))
+    # PostgreSQL uses the database that is named after the user, unless another one is set.
+    defaults = {**settings, "dbname": settings.get("dbname") or given.get("user") or settings.get("user")}
+    missing = [name for name in ("host", "port", "dbname") if not given.get(name)]
+    added = {name: defaults[name] for name in missing if defaults.get(name)}
+    if not all(isinstance(value, str) for value in added.values()):
+        return None
+    if url is None:
+        return " ".join([text, *(f"{name}={value}" for name, value in added.items())])
+    server = added.get("host", "") + server + (f":{added['port']}" if "port" in added else "")
+    return f"{scheme}{server}/{added.get('dbname', database)}{query}" if added else text
+
+
+def _s3_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the endpoint or else the AWS partition, because a bucket's name is unique only within these."""
+    endpoint = _nested_setting(settings, "endpoints.s3") or settings.get("endpoint") or ""
+    region = "" if endpoint else (settings.get("region") or "")
+    if isinstance(region, str):
+        match = _PARTITION.match(region)
+        partition = match[1] if match else "aws"
+    else:
+        partition = region  # unknown until run time
+    values = {"endpoints.s3": endpoint, "partition": partition}
+    if settings.get("workspace_key_prefix") == "":  # unlike other empty settings, this does not select the default
+        values["workspace_key_prefix"] = ""
+    return values
+
+
+def _local_path(settings: Mapping[str, Any], workspace: str) -> str:
+    """Return the state file of a `local` backend."""
+    if workspace == DEFAULT_WORKSPACE:
+        return posixpath.normpath(str(settings["path"]))
+    return posixpath.normpath(f"{settings['workspace_dir']}/{workspace}/terraform.tfstate")
+
+
+def _without_credentials(setting: str, value: str) -> str:
+    if setting == "conn_str" or "://" in value:
+        value = _CREDENTIALS.sub("", value)
+    return value.strip("/ ")
+
+
+def _spec_variable(spec: Mapping[str, Any], name: str) -> Any:
+    """Return the value that a unit sets for an environment variable, or UNKNOWN if the runner provides it."""
+    env = spec.get("env", {})
+    patterns = (*env.get("passthrough", ()), *env.get("optional", ()), *env.get("secrets", ()))
+    is_from_runner = any(fnmatchcase(name, glob) for glob in patterns)
+    return env.get("values", {}).get(name, UNKNOWN if is_from_runner else None)
+
+
+def _listed_variables(spec: Mapping[str, Any]) -> set[str]:
+    return {name for names in spec.get("env", {}).values() for name in names}
+
+
+def _settings_from_variables(backend: str, listed: Collection[str], value_of: Callable[[str], Any]) -> dict[str, Any]:
+    """Return the backend settings that come from environment variables.
+
+    One of the `SERVER_VARIABLES` is used only if it is `listed` by name in `spec.env`. Otherwise a pattern such as
+    `AWS_*` would make nearly every state's location unknown until run time.
+    """
+    settings = {setting: value_of(name) for setting, name in _location_variables(backend).items()}
+    for setting, names in SERVER_VARIABLES.get(backend, {}).items():
+        settings[setting] = next(filter(None, (value_of(name) for name in names if name in listed)), None)
+    return settings
+
+
+def _location_variables(backend: str) -> dict[str, str]:
+    """Return the environment variables that complete a backend's location, by setting."""
+    prefix = _VARIABLE_PREFIX.get(backend)
+    if not prefix:
+        return {}
+    variables = {name: prefix + name.upper() for name in STATE_LOCATION[backend] if "." not in name}
+    return variables | _CONNECTION_VARIABLES if backend == "pg" else variables
