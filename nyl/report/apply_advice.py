@@ -1,4 +1,13 @@
-"""Suggest the command that applies a plan."""
+"""Suggest the command that applies a plan. For example, if a rollback deletes a resource of `db`:
+
+    safe   nyl reconcile -e dev ... --no-destroy
+    full   nyl reconcile -e dev ... --no-destroy --approve db=DIGEST
+
+The full command applies the whole plan, and is always suggested. The safe one stops before each deletion. It comes
+first if the two differ, but only for a rollback or an outdated clone.
+
+A `section` is one environment's report, and a unit has a `forecast` if its plan is provisional.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 
@@ -14,15 +23,9 @@ from nyl.report.terminal import one_line, wrapped
 _NO_DESTROY = "--no-destroy"
 
 
-def _apply_advice(sections: Sequence[EnvironmentReport], line: str, destruction_options: Sequence[str]) -> str:
-    """Suggest the command `line`, completed with options. For example, if a rollback deletes a resource of `db`:
-
-        safe   nyl reconcile -e dev ... --no-destroy
-        full   nyl reconcile -e dev ... --no-destroy --approve db=DIGEST
-
-    The *full* command has all `destruction_options` and every --approve, so it applies the whole plan. The *safe* one
-    stops before each deletion. It is added if the two differ, but only for a rollback or `_is_clone_outdated`.
-    """
+def apply_advice(sections: Sequence[EnvironmentReport], command: str, line: str) -> str:
+    """Complete `line`, such as `nyl reconcile -e dev`, with options. `command` is its subcommand."""
+    destruction_options = list(_destruction_options(sections, command))
     full_line = " ".join([line, *destruction_options])
     full_approvals = list(_approvals(sections, approval_argument))
     if _NO_DESTROY not in destruction_options:
@@ -60,7 +63,7 @@ def _command_block(opening: str, line: str, approvals: Sequence[str]) -> str:
     return "".join(f"{each}\n" for each in (*wrapped(opening), f"  {continued}"))
 
 
-def _unplanned_modules(sections: Sequence[EnvironmentReport]) -> Iterator[str]:
+def unplanned_modules(sections: Sequence[EnvironmentReport]) -> Iterator[str]:
     """Yield the Terraform and OpenTofu units that may change resources, but have no plan."""
     for section in sections:
         prefix = _unit_prefix(section, sections)
@@ -78,7 +81,7 @@ def _destruction_options(sections: Sequence[EnvironmentReport], command: str) ->
     if any(unit.cause is Cause.TEARDOWN_NOT_ALLOWED for unit in units):
         yield "--allow-teardown"
     # Without --no-destroy, the run would also apply destructions that an incomplete plan does not show.
-    is_incomplete = any(_unplanned_modules(sections)) or any(map(_assumes_inputs, units))
+    is_incomplete = any(unplanned_modules(sections)) or any(map(_assumes_inputs, units))
     if is_incomplete or _is_clone_outdated(sections) or any(section.is_rollback for section in sections):
         yield _NO_DESTROY
 

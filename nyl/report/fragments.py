@@ -1,4 +1,7 @@
-"""Format the parts that piped and terminal reports share."""
+"""Format the parts that piped and terminal reports share, such as `~ spec.size` for a changed input.
+
+A `section` is one environment's report. `one_line` and `inert_lines` escape text from tools and users.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -37,7 +40,8 @@ def attestations_text(reports: Iterable[AttestationReport]) -> str:
     return ", ".join(f"{report.name}: {report.status}" for report in reports)
 
 
-def _has_errors(section: EnvironmentReport) -> bool:
+def has_errors(section: EnvironmentReport) -> bool:
+    """Return whether one of an environment's own diagnostics is an error."""
     return any(diagnostic.severity is Severity.ERROR for diagnostic in section.diagnostics)
 
 
@@ -85,7 +89,7 @@ def empty_state_lines(unit: UnitReport) -> Iterator[str]:
 
 def worst_state(section: EnvironmentReport) -> str:
     """Return the most urgent state of an environment's units. If an error left it without units, describe the error."""
-    if _has_errors(section) and not section.units:
+    if has_errors(section) and not section.units:
         if any(diagnostic.code is Code.PROMOTION_MISSING for diagnostic in section.diagnostics):
             return "awaiting-promotion"
         return "not initialized" if section.is_new else "unreadable"

@@ -8,8 +8,7 @@ A `section` is one environment's part of a report. For `nyl promote`, its `detai
 `previous` one, and `skipped`, which describes a newer version that did not qualify.
 
 The parameter `facts` has the current time and the commits' subjects, with which a terminal shows "3 hours ago" and
-"8400718a Resize the disk". It is None for piped output, which keeps timestamps and commit IDs. It is unrelated to
-`promotion_facts`, which returns the fields at the top of the report.
+"8400718a Resize the disk". It is None for piped output, which keeps timestamps and commit IDs.
 """
 
 import json
@@ -60,7 +59,7 @@ def promotion_text(report: Report) -> str:
     outcome = report.details["outcome"]
     record = report.details["record"]
     head = f"promote {record['path']}: {outcome}{' (rollback)' if record['rollback'] else ''}\n"
-    fields = promotion_facts(section)
+    fields = promotion_fields(section)
     facts = report.facts if terminal_width() else None
     if facts:
         fields["version"] = fields["version"][:SHORT_ID_LENGTH]
@@ -85,7 +84,7 @@ def _diff_line(sign: str, name: str, value: str, facts: Facts | None) -> str:
     return colored(one_line(f"{sign} {name}: {value}"), color)
 
 
-def promotion_facts(section: EnvironmentReport) -> dict[str, str]:
+def promotion_fields(section: EnvironmentReport) -> dict[str, str]:
     """Return the labelled fields that head a promotion's report, such as `from`, `to` and `by`, without empty ones."""
     record = section.details["record"]
     evidence = record["evidence"]

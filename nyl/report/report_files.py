@@ -1,4 +1,8 @@
-"""Name the files of --report, and read a JSON report back."""
+"""Describe the files that `--report FORM:PATH` writes, and read a JSON report back.
+
+The GitHub Action runs `nyl plan --report json:report.json`, and passes the parsed file to `written_report`. The result
+says, for example, whether the plan has changes. A `section` is one entry of the file's `environments`.
+"""
 
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
@@ -15,7 +19,7 @@ from nyl.engine.model.results import Action, ReportKind
 from nyl.report.documents import Document
 
 _CODES = {code.value: code for code in Code}
-_CHANGING = frozenset({Action.EXECUTE, Action.TEARDOWN, Action.RETAIN, Action.RELEASE})
+_CHANGING_ACTIONS = frozenset({Action.EXECUTE, Action.TEARDOWN, Action.RETAIN, Action.RELEASE})
 
 
 class TargetForm(StrEnum):
@@ -83,12 +87,14 @@ def written_report(document: Mapping[str, Any]) -> WrittenReport:
     ]
     is_plan = document["kind"] == ReportKind.PLAN
     # A unit with `mayRun` only waits for its producers, and is not reported as unplanned.
-    unplanned = tuple(address for address, unit in units if _is_incomplete(unit) and not unit.get("mayRun"))
+    unplanned = tuple(
+        address for address, unit in units if _lacks_plan_or_policy_result(unit) and not unit.get("mayRun")
+    )
     report = WrittenReport(
         digests={address: unit["changeDigest"] for address, unit in units if "changeDigest" in unit},
         runs=tuple(section["run"] for section in sections.values() if "run" in section),
-        would_change=any(unit.get("action") in _CHANGING for _, unit in units),
-        diagnostics=tuple(_diagnostics(document)),
+        would_change=any(unit.get("action") in _CHANGING_ACTIONS for _, unit in units),
+        diagnostics=tuple(_read_diagnostics(document)),
         environments=tuple(document["environmentOrder"]),
         up_to_date=is_plan and _is_up_to_date(document),
         unplanned=unplanned,
@@ -157,11 +163,11 @@ def _has_news(document: Mapping[str, Any]) -> bool:
     return any(_has_unit_work(section) for section in sections if not section.get("sameAsBase"))
 
 
-def _is_incomplete(unit: Document) -> bool:
+def _lacks_plan_or_policy_result(unit: Document) -> bool:
     return "planError" in unit or any(policy["result"] == "skipped" for policy in unit.get("policies", ()))
 
 
-def _diagnostics(document: Mapping[str, Any]) -> Iterator[Diagnostic]:
+def _read_diagnostics(document: Mapping[str, Any]) -> Iterator[Diagnostic]:
     for diagnostic in document["diagnostics"]:
         yield Diagnostic(
             _CODES[diagnostic["code"]],

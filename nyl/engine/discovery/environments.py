@@ -34,8 +34,7 @@ from nyl.project.loading.discovery import Project
 from nyl.project.resources import RESOURCES
 from nyl.units.terraform.layouts.deployments import RootDeployment, question
 from nyl.units.terraform.layouts.inference import with_environment_names
-from nyl.units.terraform.layouts.names import PRODUCTION, is_same_environment
-from nyl.units.terraform.layouts.names import stages as well_known_names
+from nyl.units.terraform.layouts.names import PRODUCTION, is_same_environment, known_environments
 
 DEFAULT = "default"
 """The environment of the modules for which none is inferred."""
@@ -79,7 +78,9 @@ def _with_chosen_environment(
         return deployments
     # `-e main live/prod` renames `prod` to `main`, unless the repository has an inferred `main` too. `-e dev live/prod`
     # keeps `prod`, because `dev` and `prod` are both well-known names, and therefore two environments.
-    are_both_well_known = well_known_names(chosen) and any(well_known_names(str(name)) for name in inferred_in_search)
+    are_both_well_known = known_environments(chosen) and any(
+        known_environments(str(name)) for name in inferred_in_search
+    )
     is_chosen_already_inferred = chosen in inferred
     keeps_inferred = is_chosen_already_inferred or are_both_well_known
 
@@ -182,7 +183,7 @@ def _in_default(deployment: RootDeployment) -> RootDeployment:
 
 
 def _is_well_known_and_new(name: str, existing: Iterable[str]) -> bool:
-    return bool(well_known_names(name)) and not any(is_same_environment(name, other) for other in existing)
+    return bool(known_environments(name)) and not any(is_same_environment(name, other) for other in existing)
 
 
 def _environment_edit(directory: str, name: str, selector: Mapping[str, str]) -> Edit:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from nyl.engine.discovery.units import ENVIRONMENT_NAME
-from nyl.units.terraform.layouts.names import clear_stages, is_production, words
+from nyl.units.terraform.layouts.names import clear_environments, is_production, words
 
 _FILE_LISTS = ("varFiles", "backendFiles")
 _MISSING_PATH = f"set-this-path-for-{ENVIRONMENT_NAME}"
@@ -55,7 +55,7 @@ def _shared_files(values: Mapping[str, list[str]]) -> set[str]:
     if set(map(is_production, values)) == {True, False}:
         return common
     own_words = {word for name in values for word in words(name)}
-    return {path for path in common if not clear_stages(path) and own_words.isdisjoint(words(path))}
+    return {path for path in common if not clear_environments(path) and own_words.isdisjoint(words(path))}
 
 
 def _has_only_own_files(template: list[str], shared: set[str]) -> bool:

@@ -1,4 +1,12 @@
-"""List what needs attention."""
+"""Build the status page's list "Needs attention". Each `Item` has a problem and its fix:
+
+    held    dev    database    Held by ci since 2026-05-01    lift the hold with `nyl resume -e dev --unit database`
+
+`attention_items` collects the items from each environment's `section` of the report, and `without_excess` limits them.
+
+The page may be published, and a diagnostic can quote tool output, source lines and resolved values. An item therefore
+shows the documented meaning and remedy of the diagnostic's code, unless `_SAFE_MESSAGES` or `_SAFE_FIXES` has the code.
+"""
 
 import json
 import re
@@ -28,7 +36,7 @@ from nyl.engine.model.stops import END_EXCLUSION, Cause
 from nyl.engine.rules.attestation_advice import driver_retest_commands
 from nyl.engine.rules.cautions import lacks_caution
 from nyl.report.facts import SHORT_ID_LENGTH, pending_state, person
-from nyl.report.html.tones import Tone, _diagnostic_status, _tone_of
+from nyl.report.html.tones import Tone, diagnostic_status, tone_of
 from nyl.report.notes import Medium, row_notes
 
 _MAX_SIMILAR = 25
@@ -74,7 +82,7 @@ class Item(Struct, frozen=True):
 _URGENCY = {tone: rank for rank, tone in enumerate(Tone)}
 
 
-def _attention_items(report: Report, sections: Iterable[EnvironmentReport]) -> list[Item]:
+def attention_items(report: Report, sections: Iterable[EnvironmentReport]) -> list[Item]:
     """Return the items, most urgent first, then in the order of `sections`."""
     items = [_safe_item(diagnostic, "") for diagnostic in report.diagnostics]
     for section in sections:
@@ -89,6 +97,25 @@ def _attention_items(report: Report, sections: Iterable[EnvironmentReport]) -> l
     return sorted(dict.fromkeys(items), key=lambda item: _URGENCY[item.tone])
 
 
+def without_excess(items: Iterable[Item]) -> Iterator[Item]:
+    """Limit the number of items with the same label in one environment, and count the rest."""
+    groups = defaultdict[tuple[Tone, str, str], list[Item]](list)
+    for item in items:
+        groups[item.tone, item.label, item.environment].append(item)
+    for (tone, label, environment), group in groups.items():
+        yield from group[:_MAX_SIMILAR]
+        if len(group) > _MAX_SIMILAR:
+            message = f"{len(group) - _MAX_SIMILAR} more of this kind"
+            yield Item(
+                tone, label, environment, "", message, Sentence("list all with ", command("status", environment))
+            )
+
+
+def unit_note(unit: UnitReport) -> str:
+    """Return the details about a unit that are safe to publish."""
+    return row_notes(unit, Medium.STATUS_PAGE)
+
+
 def _with_caution(item: Item, section: EnvironmentReport) -> Item:
     """If the fix is a plain `nyl reconcile` that would undo a rollback or a hotfix, put a warning before it."""
     if section.caution and lacks_caution(item.fix, section.environment):
@@ -100,13 +127,13 @@ def _safe_item(diagnostic: Diagnostic, environment: str) -> Item:
     """Return a diagnostic's item, with the documented texts in place of those that may reveal values."""
     code = diagnostic.code
     unit = diagnostic.unit or ""
-    documented = _catalog()[code.value]
+    documented = _code_documentation()[code.value]
     names = {"ENV": environment, "UNIT": unit}
     remedy = re.sub(r"\b(ENV|UNIT)\b", lambda match: names[match[0]] or match[0], documented["remedy"])
     documented_fix = Sentence(*_with_commands(remedy), " For the full message, run ", command("status", environment))
-    status = _diagnostic_status(diagnostic)
+    status = diagnostic_status(diagnostic)
     return Item(
-        _tone_of(status),
+        tone_of(status),
         status,
         environment,
         unit,
@@ -128,7 +155,7 @@ def _with_commands(remedy: str) -> Iterator[object]:
 
 
 @cache
-def _catalog() -> Mapping[str, Mapping[str, str]]:
+def _code_documentation() -> Mapping[str, Mapping[str, str]]:
     return dict(json.loads(files("nyl.core").joinpath("codes.json").read_bytes()))
 
 
@@ -138,15 +165,11 @@ def _diagnostic_items(section: EnvironmentReport) -> Iterator[Item]:
         item = _safe_item(diagnostic, section.environment)
         unit = units.get(diagnostic.unit or "")
         if unit and diagnostic.code in _UNIT_MESSAGES:
-            message = ": ".join(filter(None, (_UNIT_MESSAGES[diagnostic.code], _unit_note(unit))))
-            yield replace(item, tone=_tone_of(unit.verdict), label=unit.verdict, message=message)
+            message = ": ".join(filter(None, (_UNIT_MESSAGES[diagnostic.code], unit_note(unit))))
+            yield replace(item, tone=tone_of(unit.verdict), label=unit.verdict, message=message)
         # `_hold_items` and `_attestation_and_health_items` cover these two codes.
         elif diagnostic.code not in (Code.UNIT_HELD, Code.ATTESTATION_FAILED):
             yield item
-
-
-def _unit_note(unit: UnitReport) -> str:
-    return row_notes(unit, Medium.STATUS_PAGE)
 
 
 def _hold_items(report: Report, section: EnvironmentReport) -> Iterator[Item]:
@@ -167,9 +190,9 @@ def _attestation_and_health_items(section: EnvironmentReport) -> Iterator[Item]:
     yield from _attestation_items(section, "", section.attestations, is_deployed=section.exit is Exit.OK)
     for unit in section.units:
         yield from _attestation_items(section, unit.unit, unit.attestations, is_deployed=unit.receipt == "current")
-        if unit.health and _tone_of(unit.health) in (Tone.BAD, Tone.WARN):
+        if unit.health and tone_of(unit.health) in (Tone.BAD, Tone.WARN):
             fix = Sentence("check it again with ", command("verify", name))
-            yield Item(_tone_of(unit.health), unit.health, name, unit.unit, "The unit is not healthy", fix)
+            yield Item(tone_of(unit.health), unit.health, name, unit.unit, "The unit is not healthy", fix)
 
 
 def _attestation_items(
@@ -240,7 +263,7 @@ def _remaining_work_items(section: EnvironmentReport) -> Iterator[Item]:
         yield Item(Tone.WAIT, "unchecked", name, "", message, check)
     if kept:
         message = f"{counted(len(kept), 'unit')} to remove without a teardown: {enumerated(kept, _MAX_NAMES)}"
-        yield Item(_tone_of(UnitState.PENDING_TEARDOWN), UnitState.PENDING_TEARDOWN, name, "", message, reconcile)
+        yield Item(tone_of(UnitState.PENDING_TEARDOWN), UnitState.PENDING_TEARDOWN, name, "", message, reconcile)
     for state, description, fix in (
         (UnitState.READY, "to run", reconcile),
         (UnitState.PENDING_TEARDOWN, "to tear down", reconcile),
@@ -250,7 +273,7 @@ def _remaining_work_items(section: EnvironmentReport) -> Iterator[Item]:
         if units := by_verdict[state]:
             message = f"{counted(len(units), 'unit')} {description}: {enumerated(units, _MAX_NAMES)}"
             label = pending_state(section.units) if state is UnitState.READY else state
-            yield Item(_tone_of(state), label, name, "", message, fix)
+            yield Item(tone_of(state), label, name, "", message, fix)
 
 
 def _units_needing_no_item(section: EnvironmentReport) -> set[str | None]:
@@ -259,17 +282,3 @@ def _units_needing_no_item(section: EnvironmentReport) -> set[str | None]:
     # The removed units that wait for --allow-teardown share one warning.
     in_shared_warning = {unit.unit for unit in section.units if unit.cause is Cause.TEARDOWN_NOT_ALLOWED}
     return with_diagnostic | waiting_for_producers | in_shared_warning
-
-
-def _shorten(items: Iterable[Item]) -> Iterator[Item]:
-    """Limit the number of items with the same label in one environment, and count the rest."""
-    groups = defaultdict[tuple[Tone, str, str], list[Item]](list)
-    for item in items:
-        groups[item.tone, item.label, item.environment].append(item)
-    for (tone, label, environment), group in groups.items():
-        yield from group[:_MAX_SIMILAR]
-        if len(group) > _MAX_SIMILAR:
-            message = f"{len(group) - _MAX_SIMILAR} more of this kind"
-            yield Item(
-                tone, label, environment, "", message, Sentence("list all with ", command("status", environment))
-            )

@@ -1,4 +1,7 @@
-"""Order the environments, and place the units in the graph."""
+"""Arrange the status page from left to right: `dev` before `prod`, and `network` before its consumer `app`.
+
+`promotion_order` sorts the environments' reports (`sections`), and `environment_graph` places the units on a grid.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,13 +1,12 @@
-"""Apply a saved Terraform or OpenTofu plan, and find out from the messages of `apply -json` what it changed.
+"""Apply a saved Terraform or OpenTofu plan, and decide whether a failed apply can be retried.
 
-`run_apply` runs the tool, and passes each line of its output to `ApplyMessages.text`. A teardown calls it through
-`apply_plan`. An execution calls it through `apply_and_claim`, which also updates the unit's claim on the state.
-The claim records the state's `lineage` (its ID) and `serial` (its version). nyl predicts both if it can, which saves
-reading the new state from the backend.
+`run_apply` runs the tool, and collects what it reports in `ApplyMessages`. A teardown calls it through `apply_plan`.
+An execution calls it through `apply_and_claim`, which also updates the unit's claim on the state. The claim records the
+state's `lineage` (its ID) and `serial` (its version). nyl predicts both if it can, which saves reading the new state.
 
 Two failures need a person, so nyl does not retry them:
 
-* The backend *rejected* the new state, and nyl cannot push it again. nyl backs up the copy that the tool left in the
+* The backend rejected the new state, and nyl cannot push it again. nyl backs up the copy that the tool left in the
   temporary checkout. Without that state, a retry would create the new resources again.
 * An `action` block did not finish after its resource changed. No later plan would invoke it.
 """
@@ -82,7 +81,7 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
         return messages
     if _ACTION_COUNT.search(plan.printed or b""):
         # The JSON plan lists the actions. Read it now, because `show` cannot run after a timeout or a cancellation.
-        plan = _with_json_plan(workdir, plan)
+        plan = _with_document_if_readable(workdir, plan)
     locking = lock_options(workdir, "apply")
     variables = workdir.var_options if _needs_variables(workdir, version) else ()
     arguments = ("-json", "-input=false", "-no-color", *locking, *variables, str(plan.file))
@@ -207,13 +206,13 @@ def _raise_apply_failure(workdir: Workdir, plan: SavedPlan, messages: ApplyMessa
 
 def _apply_error(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> TerraformError:
     """Return the error for a failed apply whose state was saved. Raises TerraformError if the state is locked."""
-    action_error = _action_error(workdir, messages)
+    action_error = _failed_action_error(workdir, messages)
     if unfinished := _unfinished_actions(workdir, plan, messages):
         return _unfinished_actions_error(unfinished, action_error or workdir.failed("apply", result))
     return action_error or command_error(workdir, "apply", result)
 
 
-def _action_error(workdir: Workdir, messages: ApplyMessages) -> TerraformError | None:
+def _failed_action_error(workdir: Workdir, messages: ApplyMessages) -> TerraformError | None:
     """Name the first failed action. Terraform's own summary is only "Error when invoking action"."""
     if not messages.actions.errors:
         return None
@@ -225,7 +224,7 @@ def _action_error(workdir: Workdir, messages: ApplyMessages) -> TerraformError |
     return TerraformError(f"`{address}` failed: {abridged(summary, _MAX_SUMMARY_CHARACTERS)}")
 
 
-def _with_json_plan(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
+def _with_document_if_readable(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
     with suppress(TerraformError):  # The apply's messages still name the actions that started.
         return with_document(workdir, plan)
     return plan
@@ -234,7 +233,7 @@ def _with_json_plan(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
 def _unfinished_actions(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages) -> list[str]:
     changed = messages.written()
     if changed and plan.printed is None:  # Without its text, it is unknown whether the plan has actions.
-        plan = _with_json_plan(workdir, plan)
+        plan = _with_document_if_readable(workdir, plan)
     return messages.actions.unfinished(plan.document or {}, changed)
 
 

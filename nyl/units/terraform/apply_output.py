@@ -1,4 +1,9 @@
-"""Read the messages of apply -json."""
+"""Read the messages that `terraform apply -json` prints, one per line:
+
+    {"type": "apply_complete", "hook": {"action": "create", "resource": {"addr": "aws_vpc.main"}}, "@message": "..."}
+
+Pass each line to `ApplyMessages.text` while the tool runs. Afterwards, the other members tell what the apply did.
+"""
 
 import json
 import re
@@ -46,6 +51,24 @@ class ApplyMessages:
         self.moved: list[ResourceChange] = []
         self.warnings: list[str] = []
         """The text of each warning. It is not masked."""
+
+    def text(self, line: bytes) -> str | None:
+        """Record a message, and return its text for the log, or None to omit it. Raises if the line is malformed."""
+        message = json.loads(line, parse_float=finite, parse_constant=no_constant)
+        kind = message.get("type")
+        self._message_types.add(kind)
+        if kind == "version" and not is_supported_format(message.get("ui", "1")):
+            # The apply is already running, and stopping it would do harm. `output -json` provides the outputs instead.
+            self._is_supported_format = False
+            return f"Unsupported JSON UI version {message['ui']}: showing message summaries only. Upgrade nyl."
+        if kind == "outputs" and self._is_supported_format:
+            return self._note_outputs(message["outputs"])
+        if kind == "diagnostic" and self._is_supported_format:
+            return self._note_diagnostic(message["diagnostic"])
+        self._note_progress(kind, message)
+        if "state" in message:  # The tool could not write the state anywhere, so this dump is the only copy.
+            return f"{message['@message']}\n{_json(message['state'])}"
+        return None if kind in _REDUNDANT_MESSAGES else without_quoted_objects(str(message["@message"]))
 
     def failure_report(self) -> str:
         """Return the errors, followed by the changes that completed, or '' without errors. It is not masked."""
@@ -120,24 +143,6 @@ class ApplyMessages:
     def all_outputs(self) -> Mapping[str, Any] | None:
         """The module's outputs after the apply, or None if the messages do not have every value."""
         return self._outputs if self._is_supported_format and not self._hides_outputs else None
-
-    def text(self, line: bytes) -> str | None:
-        """Record a message, and return its text for the log, or None to omit it. Raises if the line is malformed."""
-        message = json.loads(line, parse_float=finite, parse_constant=no_constant)
-        kind = message.get("type")
-        self._message_types.add(kind)
-        if kind == "version" and not is_supported_format(message.get("ui", "1")):
-            # The apply is already running, and stopping it would do harm. `output -json` provides the outputs instead.
-            self._is_supported_format = False
-            return f"Unsupported JSON UI version {message['ui']}: showing message summaries only. Upgrade nyl."
-        if kind == "outputs" and self._is_supported_format:
-            return self._note_outputs(message["outputs"])
-        if kind == "diagnostic" and self._is_supported_format:
-            return self._note_diagnostic(message["diagnostic"])
-        self._note_progress(kind, message)
-        if "state" in message:  # The tool could not write the state anywhere, so this dump is the only copy.
-            return f"{message['@message']}\n{_json(message['state'])}"
-        return None if kind in _REDUNDANT_MESSAGES else without_quoted_objects(str(message["@message"]))
 
     def _note_progress(self, kind: str, message: Mapping[str, Any]) -> None:
         hook = message.get("hook", {})  # has the details of a progress message

@@ -1,11 +1,7 @@
-"""Set up the backend and the providers for a module's `init`.
+"""Declare a module's backend before `init`, and check it afterwards.
 
-Backend: `write_backend_block` adds a block for `spec.backendType` before `init`. Afterwards, `read_backend` returns the
-configuration that `init` recorded, and `check_backend` rejects one that would lose the state.
-
-Providers: all units on a machine share one plugin cache, which `cache_variables` enables. It has a *package*, such as
-`registry.terraform.io/hashicorp/aws/5.0.0/linux_amd64`, for each provider, version and platform. Concurrent `init`
-commands corrupt a cache, so each runs inside `plugin_cache_for_init`.
+`write_backend_block` adds a block for `spec.backendType`. After `init`, `read_backend` returns the configuration that
+it recorded, and `check_backend` rejects one that would lose the state, such as a local backend with a relative path.
 """
 
 import json

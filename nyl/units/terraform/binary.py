@@ -1,4 +1,4 @@
-"""Select the terraform or tofu executable, and determine what its version supports.
+"""Select the terraform or tofu executable, and determine its version.
 
 `select_binary` is the entry point. It uses the first of these that specifies a version:
 
@@ -7,15 +7,12 @@
 3. A version file, such as `.terraform-version`.
 
 `find_binary` then searches PATH and the version managers' directories. Without a version, the unit runs the one that a
-shell would run. An executable is *native* if it is not a script, and *direct* if it is the tool itself:
+shell would run. There are three kinds of executable, and a `native` one is any that is not a script:
 
-    Executable                    Native    Direct
-    Terraform's own release       yes       yes
-    a shim of mise or tenv        yes       no
-    a wrapper script              no        no
-
-`var_command` and `may_hold_ephemeral_variables` then tell how to pass variables to the selected version. The module
-also defines `TerraformError`, which all operations of the Terraform driver raise.
+    Executable                    is_script    Binary.is_direct
+    Terraform's own release       no           yes
+    a shim of mise or tenv        no           no
+    a wrapper script              yes          no
 """
 
 import glob
@@ -55,8 +52,8 @@ COLLECT_RARELY = {"GOGC": "400", "GOMEMLIMIT": "512MiB"}
 Above the memory limit Go collects as often as necessary, so large plans need no more memory than usual.
 """
 _PARSED_COMMANDS = ("version", "show", "output", "workspace_list", "state_pull")
-PRIVATE = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PARSED_COMMANDS}}
-"""Environment variables for nyl's own queries, whose output it parses. They clear the user's extra arguments."""
+NO_EXTRA_ARGUMENTS = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PARSED_COMMANDS}}
+"""Environment variables for nyl's own queries, whose output it parses."""
 _VERSION_FIELD = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
 _MAIN_PACKAGE = {
     "terraform": "github.com/hashicorp/terraform",
@@ -129,30 +126,8 @@ def select_binary(
             # file may have relaxed it.
             if not error.is_unusable_tool:
                 raise
-    unit = _with_file_version(program, unit, context, folder)
+    unit = _with_version_from_file(program, unit, context, folder)
     return unit, find_binary(program, unit, context, folder)
-
-
-def version_warnings(program: str, spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Iterator[Diagnostic]:
-    """Report a `spec.version` that contradicts the module's exact `required_version`."""
-    if "version" not in spec:
-        return
-    required = module_version(_PRODUCTS[program], tree.files(directory, recursive=False), tree.read)
-    if required is not None and required.version != spec["version"]:
-        message = f"`spec.version` is {spec['version']}, but {required.path} requires {program} {required.version}."
-        yield Diagnostic(Code.RESOURCE_INVALID, message, "remove `spec.version` to follow the module", Severity.WARNING)
-
-
-def _with_file_version(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path) -> ResolvedUnit:
-    """Default `spec.version` to the module's version file. That file is an input, so the execution key covers it."""
-    file = _version_file(program, context, folder)
-    if file is None:
-        return unit
-    version = unit.spec.get("version", file.version)
-    if version != file.version:
-        problem = f"The unit runs {program} {version} from `spec.version`, but {file.path} specifies {file.version}."
-        context.warn(problem, "remove `spec.version` to follow the file")
-    return replace(unit, spec={**unit.spec, "version": version})
 
 
 def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None = None) -> Binary:
@@ -164,7 +139,7 @@ def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, fol
     paths = list(_on_path(program, context.variables))
     native = next((path for path in paths if not is_script(path)), None)
     if "version" in unit.spec:
-        return _find_version(program, [native, *paths] if native else paths, unit, context, folder)
+        return _binary_with_spec_version(program, [native, *paths] if native else paths, unit, context, folder)
     if not paths:
         raise TerraformError(
             f"{program} {NOT_ON_PATH}; install it, or add its directory to PATH", FailureCategory.START
@@ -178,6 +153,28 @@ def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, fol
         if script_version and script_version[1].decode() == native_version:
             return Binary(program, native, native_version)
     return Binary(program, first.path, query_version(first, unit, context, folder))
+
+
+def version_warnings(program: str, spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Iterator[Diagnostic]:
+    """Report a `spec.version` that contradicts the module's exact `required_version`."""
+    if "version" not in spec:
+        return
+    required = module_version(_PRODUCTS[program], tree.files(directory, recursive=False), tree.read)
+    if required is not None and required.version != spec["version"]:
+        message = f"`spec.version` is {spec['version']}, but {required.path} requires {program} {required.version}."
+        yield Diagnostic(Code.RESOURCE_INVALID, message, "remove `spec.version` to follow the module", Severity.WARNING)
+
+
+def _with_version_from_file(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path) -> ResolvedUnit:
+    """Default `spec.version` to the module's version file. That file is an input, so the execution key covers it."""
+    file = _nearest_version_file(program, context, folder)
+    if file is None:
+        return unit
+    version = unit.spec.get("version", file.version)
+    if version != file.version:
+        problem = f"The unit runs {program} {version} from `spec.version`, but {file.path} specifies {file.version}."
+        context.warn(problem, "remove `spec.version` to follow the file")
+    return replace(unit, spec={**unit.spec, "version": version})
 
 
 def installed_versions(program: str, version: str, variables: Mapping[str, str]) -> Iterator[Path]:
@@ -240,11 +237,11 @@ def query_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext,
     A shim's version is not cached: those of mise and tenv are native executables that select a version by directory.
     """
     if not binary.is_direct:
-        return _run_version(binary, unit, context, folder)
+        return _uncached_version(binary, unit, context, folder)
     file = version_cache_file(binary, context)
     with suppress(OSError, ValueError):
         return _parse_version(file.read_bytes())
-    version = _run_version(binary, unit, context, folder)
+    version = _uncached_version(binary, unit, context, folder)
     with suppress(OSError):
         replace_private_json(file, {"terraform_version": version}, context.temporary.name)
     return version
@@ -273,13 +270,13 @@ def release(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d+", version)[:3]))
 
 
-def _version_file(program: str, context: ExecutionContext, folder: Path) -> VersionFile | None:
+def _nearest_version_file(program: str, context: ExecutionContext, folder: Path) -> VersionFile | None:
     root = context.located("/", SOURCE).resolve()
     directory = os.path.relpath(folder, root)
     return nearest_version_file(_PRODUCTS[program], directory, partial(read_file, root))
 
 
-def _find_version(
+def _binary_with_spec_version(
     program: str, on_path: Sequence[Path], unit: ResolvedUnit, context: ExecutionContext, folder: Path | None
 ) -> Binary:
     """Return the first executable that reports `spec.version`. Raises TerraformError."""
@@ -306,7 +303,7 @@ def _find_version(
     reason = _missing_version_message(
         f"{program} {wanted}", list(found.values()), in_actions="GITHUB_ACTIONS" in variables
     )
-    file = _version_file(program, context, folder) if folder else None
+    file = _nearest_version_file(program, context, folder) if folder else None
     if file and file.version == wanted:
         reason += (
             f". The version is set in {file.path}; if that file is outdated, commit a correction and deploy the unit, "
@@ -345,7 +342,7 @@ def _is_program(path: Path) -> bool:
 
 
 def _version_output(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, directory: Path | None) -> bytes:
-    variables = {**COLLECT_RARELY, **PRIVATE, "CHECKPOINT_DISABLE": "1"}
+    variables = {**COLLECT_RARELY, **NO_EXTRA_ARGUMENTS, "CHECKPOINT_DISABLE": "1"}
     result = context.run(
         [str(binary.path), "version", "-json"], variables=variables, cwd=directory, capture_stdout=True
     )
@@ -364,7 +361,7 @@ def _version_error(reason: str) -> TerraformError:
     return TerraformError(reason, FailureCategory.VERSION)
 
 
-def _run_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
+def _uncached_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
     program = binary.program
     path = binary.path
     try:

@@ -1,4 +1,4 @@
-"""The error that aborts an operation of the Terraform driver."""
+"""The error that aborts an operation of the Terraform driver, which returns `without_effect` or `with_effect`."""
 
 from nyl.core.structs import replace
 from nyl.core.tracing import TracedError

@@ -1,4 +1,15 @@
-"""Delay the tool's output until it can be masked."""
+"""Delay Terraform's output until the sensitive values in it can be masked. A plan does so like this:
+
+    with held.from_first_error():  # or `before_state_is_masked`, if the state has not been read yet
+        result = workdir.run("plan", translate=held.after_progress)
+    result = held.release_errors(result)
+    mask_plan(workdir, plan)
+    held.release()
+
+Standard output goes through `after_progress`, which prints the progress messages, and holds the rest in `data` until
+`release`. An apply calls `hold` directly, for its outputs. Standard error is held until `release_errors`. For that,
+both context managers replace the context's `sink`, the function that prints a line.
+"""
 
 import re
 from collections.abc import Iterator
@@ -25,21 +36,7 @@ _ERRORS_WITHHELD = (
 
 
 class HeldOutput:
-    """Delays the tool's output until the sensitive values in it can be masked. A plan uses it like this:
-
-        with held.from_first_error():  # or `before_state_is_masked`, if the state has not been read yet
-            result = workdir.run("plan", translate=held.after_progress)
-        result = held.release_errors(result)
-        mask_plan(workdir, plan)
-        held.release()
-
-    Standard output goes through `after_progress`, which prints the progress messages, and holds the rest in `data`
-    until `release`. An apply calls `hold` directly, for its outputs.
-
-    Standard error is held until `release_errors`: from the first error on, or all of it in `before_state_is_masked`.
-    For that, both context managers replace the context's `sink`, the function that prints a line. Only a `UnitContext`
-    has a `sink`. With any other context, no line is delayed.
-    """
+    """The delayed lines of one command. Only a `UnitContext`, nyl's own context for drivers, can delay a line."""
 
     def __init__(self, context: ExecutionContext) -> None:
         self._context = context
@@ -47,7 +44,7 @@ class HeldOutput:
         self._held_errors: list[str] = []
         self._progress: Transcript | None = None
         """Inside `before_state_is_masked`, prints the progress messages, which the context's `sink` would hold."""
-        self._shown: LastLines | None = None
+        self._printer: LastLines | None = None
         """Prints lines to the original `sink`, and remembers the last ones for the command's result."""
 
     @property
@@ -79,15 +76,15 @@ class HeldOutput:
         context = self._context
         assert isinstance(context, UnitContext)
         sink = context.sink
-        self._shown = LastLines(context.sink)
+        self._printer = LastLines(context.sink)
         context.sink = self._held_errors.append
-        self._progress = Transcript(self._shown, context.masker)
+        self._progress = Transcript(self._printer, context.masker)
         try:
             yield
         except TerraformError:
             # After a timeout or cancellation, no command can read the state, so the errors cannot be masked.
             if self._held_errors:
-                self._shown(_ERRORS_WITHHELD)
+                self._printer(_ERRORS_WITHHELD)
             raise
         finally:
             context.sink = sink
@@ -104,7 +101,7 @@ class HeldOutput:
             yield
             return
         sink = context.sink
-        shown = self._shown = LastLines(sink)
+        shown = self._printer = LastLines(sink)
 
         def keep_errors(line: str) -> None:
             if self._held_errors or "Error: " in line:
@@ -123,7 +120,7 @@ class HeldOutput:
 
     def release_errors(self, result: ToolResult) -> ToolResult:
         """Show the errors that were kept, and return the result with its last lines masked again."""
-        shown = self._shown
+        shown = self._printer
         if shown is None or not isinstance(self._context, UnitContext):
             return result
         self._show_errors(shown, self._context.masker)
@@ -133,15 +130,15 @@ class HeldOutput:
     def release(self) -> None:
         """Print the lines in `data`, masked, and clear it."""
         if isinstance(self._context, UnitContext):
-            _show(without_release_metadata(bytes(self.data)), self._context.sink, self._context.masker)
+            _print_masked(without_release_metadata(bytes(self.data)), self._context.sink, self._context.masker)
         self.data.clear()
 
     def _show_errors(self, sink: Sink, masker: Masker) -> None:
         errors = without_quoted_objects("".join(f"{line}\n" for line in self._held_errors))
-        _show(errors.encode(), sink, masker)
+        _print_masked(errors.encode(), sink, masker)
 
 
-def _show(output: bytes, sink: Sink, masker: Masker) -> None:
+def _print_masked(output: bytes, sink: Sink, masker: Masker) -> None:
     transcript = Transcript(sink, masker)
     transcript.feed(output)
     transcript.close()

@@ -1,4 +1,14 @@
-"""Initialize a unit's root module."""
+"""Run `init` in a unit's root module, and return the `Workdir` in which further commands run.
+
+`open_workdir` deletes the files that it generated on exit. `prepared` leaves them, for `nyl exec`. Both select the
+tool, Terraform or OpenTofu, and call `_run_init`, with or without Terragrunt.
+
+In two cases, an override file replaces the backend with an empty local scratch state, and `workspace_exists` is False:
+
+* The workspace does not exist. Planning must not create it, but most backends would as soon as a command reads it.
+  Before a command writes state, `with_workspace` restores the real backend and creates the workspace.
+* A plan finds that the state does not exist, and cannot create it, as with read-only credentials.
+"""
 
 import os
 import re
@@ -17,7 +27,7 @@ from nyl.units.context import UnitContext, show_progress
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import FailureCategory
 from nyl.units.terraform.backend import BACKEND_RECORD, DEFAULT_WORKSPACE, check_backend, write_backend_block
-from nyl.units.terraform.binary import COLLECT_RARELY, PRIVATE, Binary, path_variable, select_binary
+from nyl.units.terraform.binary import COLLECT_RARELY, NO_EXTRA_ARGUMENTS, Binary, path_variable, select_binary
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.inputs import SOURCE
 from nyl.units.terraform.plugin_cache import (
@@ -27,7 +37,7 @@ from nyl.units.terraform.plugin_cache import (
     locked_providers,
     plugin_cache_for_init,
 )
-from nyl.units.terraform.workdir import _INIT, _REAL_BACKEND, Workdir, _backend_options, module_files
+from nyl.units.terraform.workdir import INIT_ARGUMENTS, REAL_BACKEND_RECORD, Workdir, backend_options, module_files
 
 _MAX_SOCKET_DIRECTORY = 80
 """Providers listen on a Unix socket in TMPDIR, and a socket's whole path is limited to about 104 bytes."""
@@ -63,12 +73,6 @@ class Preparation(Struct, frozen=True):
     """Whether to use an empty scratch state if `init` cannot create a missing one. Never apply such a plan."""
 
 
-def prepared(program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None) -> Workdir:
-    """Initialize a unit's module and select its workspace, without creating it. Raises TerraformError."""
-    with file_errors():
-        return _prepare(program, unit, context, how or Preparation(), ExitStack())
-
-
 @contextmanager
 def open_workdir(
     program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None
@@ -89,6 +93,12 @@ def open_workdir(
                 remove(directory / name)
 
 
+def prepared(program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None) -> Workdir:
+    """Initialize a unit's module and select its workspace, without creating it. Raises TerraformError."""
+    with file_errors():
+        return _prepare(program, unit, context, how or Preparation(), ExitStack())
+
+
 def as_committed(program: str, unit: ResolvedUnit, context: ExecutionContext) -> Workdir:
     """Return a unit's module for reading its files. Its tool has not been selected, so it cannot run commands."""
     directory = context.located(unit.spec["source"]["path"], SOURCE)
@@ -102,7 +112,7 @@ def with_workspace(workdir: Workdir) -> Workdir:
         return workdir
     with file_errors():
         (workdir.folder / _SCRATCH_FILE).unlink()
-        (workdir.data / _REAL_BACKEND).replace(workdir.data / BACKEND_RECORD)
+        (workdir.data / REAL_BACKEND_RECORD).replace(workdir.data / BACKEND_RECORD)
     result = workdir.run("workspace", "new", "-no-color", workdir.workspace)
     if result.exit_code != 0:
         raise workdir.failed("workspace new", result)
@@ -285,7 +295,7 @@ def _is_workspace_missing(workdir: Workdir) -> bool:
     """Return whether `spec.workspace` names a workspace that the backend does not list."""
     if not _declares_workspace(workdir):
         return False
-    result = workdir.read("workspace", "list", "-no-color", variables={**PRIVATE, "TF_WORKSPACE": ""})
+    result = workdir.read("workspace", "list", "-no-color", variables={**NO_EXTRA_ARGUMENTS, "TF_WORKSPACE": ""})
     if result.exit_code != 0:
         raise workdir.failed("workspace list", result)
     return workdir.workspace.encode() not in (line.strip(b"* ") for line in result.stdout.splitlines())
@@ -293,7 +303,7 @@ def _is_workspace_missing(workdir: Workdir) -> bool:
 
 def _set_backend_aside(workdir: Workdir) -> Workdir:
     """Set aside the record of the backend, so that no command contacts it."""
-    (workdir.data / BACKEND_RECORD).replace(workdir.data / _REAL_BACKEND)
+    (workdir.data / BACKEND_RECORD).replace(workdir.data / REAL_BACKEND_RECORD)
     return replace(workdir, workspace_exists=False)
 
 
@@ -302,9 +312,9 @@ def _use_scratch_state(workdir: Workdir) -> None:
     write_backend_block(workdir.folder / _SCRATCH_FILE, "local")
     scratch = workdir.place("workspaces")
     (scratch / workdir.workspace).mkdir(parents=True, exist_ok=True)
-    options = _backend_options(workdir, {"path": str(scratch / "default.tfstate"), "workspace_dir": str(scratch)})
+    options = backend_options(workdir, {"path": str(scratch / "default.tfstate"), "workspace_dir": str(scratch)})
     with lock_plugin_cache(workdir.context):
-        result = workdir.read(*_INIT, *options, variables={**PRIVATE, "TF_CLI_ARGS_init": ""})
+        result = workdir.read(*INIT_ARGUMENTS, *options, variables={**NO_EXTRA_ARGUMENTS, "TF_CLI_ARGS_init": ""})
         if result.exit_code != 0:
             raise workdir.failed("init", result)
 

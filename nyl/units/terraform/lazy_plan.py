@@ -1,4 +1,12 @@
-"""Read a saved plan on demand."""
+"""Answer questions about a saved plan, and run `terraform show` only if needed, because it starts the providers.
+
+For example, `LazyPlan(workdir, make_plan(workdir)).confirm()` reads the plan only if an approval or policy needs it.
+
+A module's declarations are its outputs, its variables and the tool's version. The outputs and the version must
+match the unit's spec. `show` checks that, and so does `parsed_declarations`, which only reads the module's files.
+It returns None if only the tool can tell, as when a wrapper script on PATH runs the tool. `show` is then needed even
+if `saved.is_empty`, because the script may have rewritten the exit code of `plan`.
+"""
 
 import time
 from dataclasses import dataclass
@@ -22,15 +30,8 @@ from nyl.units.terraform.workdir import Workdir
 
 
 @dataclass
-class _Plan:
-    """A saved plan that is read only when needed, because each `terraform show` starts the providers.
-
-    A module's *declarations* are its outputs, its variables and the tool's version. The outputs and the version must
-    match the unit's spec. `show` checks that, and so does `parsed_declarations`, which only reads the module's files.
-
-    `parsed_declarations` returns None if only the tool can tell, as when a wrapper script on PATH runs the tool.
-    `show` is then needed even if `saved.is_empty`, because the script may have rewritten the exit code of `plan`.
-    """
+class LazyPlan:
+    """A saved plan, and what has been read from it so far. `uses_mocks` refers to Terragrunt's `mock_outputs`."""
 
     workdir: Workdir
     saved: SavedPlan
@@ -49,7 +50,7 @@ class _Plan:
         return self._shown
 
     @property
-    def partial(self) -> str:
+    def partial_reason(self) -> str:
         """The reason that the plan leaves out part of the configuration, or ''. It starts no process."""
         if self.saved.partial:
             return self.saved.partial
@@ -103,9 +104,11 @@ class _Plan:
         return without_built_values(planned, self._with_document().document, unit, self.workdir.context.execution_key)
 
     def text(self) -> str:
+        """Return the human-readable plan."""
         return plan_text(self.workdir, self.saved)
 
     def failed_checks(self) -> dict[str, tuple[str, ...]]:
+        """Return the messages of each failed check."""
         from nyl.units.terraform.checks import failed_checks, may_have_checks
 
         if not may_have_checks(self.workdir):

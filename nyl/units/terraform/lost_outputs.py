@@ -1,4 +1,4 @@
-"""Find the outputs that a change removes."""
+"""Find the Terraform outputs that a change removes, and decide whether the units that read them must wait."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import zip_longest

@@ -1,4 +1,11 @@
-"""Check a module's declarations against the unit."""
+"""Check a root module's `variable` and `output` blocks against the unit's spec.
+
+For example, `check_declarations` fails a unit whose `spec.outputs` has `url`, if the module has no such output.
+
+The JSON plan has the declarations, but `show -json` is slow, because it starts every provider to load its schema. They
+depend only on the root module's files, so an operation that needs no change digest first tries `parsed_declarations`,
+and then `cached_declarations`, which has the result of an earlier `show -json`.
+"""
 
 import hashlib
 import json

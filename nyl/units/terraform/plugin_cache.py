@@ -1,4 +1,8 @@
-"""Share one plugin cache between units."""
+"""Share one cache of Terraform providers between all units on a machine.
+
+The cache has a package, such as `registry.terraform.io/hashicorp/aws/5.0.0/linux_amd64`, for each provider, version
+and platform. Concurrent `init` commands corrupt a cache, so each runs inside `plugin_cache_for_init`.
+"""
 
 import os
 import re
@@ -23,20 +27,6 @@ It is beside the plugin cache, and each file is named after its SHA-256.
 """
 _PROVIDER = re.compile(r'^\s*provider\s+"([^"]+)"', re.MULTILINE)
 """Matches `provider "registry.terraform.io/hashicorp/aws"` in a lock file."""
-
-
-def locked_providers(module: Path) -> frozenset[str]:
-    """Return the provider addresses in a module's lock file, if it has one."""
-    return frozenset(_PROVIDER.findall(_lock_file_text(module)))
-
-
-def cache_variables(context: ExecutionContext) -> Mapping[str, str]:
-    """Return the environment variables that enable the shared plugin cache.
-
-    By default `init` overwrites a cached provider that is not in the lock file, even while another unit runs it. The
-    `MAY_BREAK` variable makes it reuse the provider. The lock file that this may break is discarded with the checkout.
-    """
-    return {"TF_PLUGIN_CACHE_DIR": str(_shared_cache(context)), "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1"}
 
 
 @contextmanager
@@ -88,6 +78,20 @@ def plugin_cache_for_init(
     if _packages(private) - packages:
         with lock_plugin_cache(context):
             _copy_downloads(private, cache)
+
+
+def locked_providers(module: Path) -> frozenset[str]:
+    """Return the provider addresses in a module's lock file, if it has one."""
+    return frozenset(_PROVIDER.findall(_lock_file_text(module)))
+
+
+def cache_variables(context: ExecutionContext) -> Mapping[str, str]:
+    """Return the environment variables that enable the shared plugin cache.
+
+    By default `init` overwrites a cached provider that is not in the lock file, even while another unit runs it. The
+    `MAY_BREAK` variable makes it reuse the provider. The lock file that this may break is discarded with the checkout.
+    """
+    return {"TF_PLUGIN_CACHE_DIR": str(_shared_cache(context)), "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1"}
 
 
 @contextmanager

@@ -4,9 +4,7 @@ Terraform and OpenTofu ("the tool") hide a sensitive attribute, but print its un
 in the `input` of `terraform_data` appears in plain text in that resource's `output`.
 
 `mask_variables`, `mask_state` and `mask_plan` register such values with the unit's masker, as each source becomes
-available. `HeldOutput` delays the lines that the tool prints until the values in them have been registered.
-
-Most values are masked only for display. Those `in_terraform_data` are also kept out of stored outputs (see `_mask`).
+available. Most are masked only for display. Those `in_terraform_data` are also kept out of stored outputs.
 """
 
 import json
@@ -21,7 +19,7 @@ from nyl.units.context import UnitContext
 from nyl.units.terraform.analysis.configuration import constant, parse_file, parse_module
 from nyl.units.terraform.workdir import Workdir
 
-_SHORTEST = 6
+_MIN_MASKED_LENGTH = 6
 """Shorter values, such as `1`, `true` and `admin`, also occur in unrelated text."""
 _ANY_ADDRESS = "0.0.0.0/0"
 """Never masked, even as part of a sensitive output, because a reviewer must see a rule that opens to everyone."""
@@ -53,7 +51,7 @@ def mask_variables(workdir: Workdir) -> None:
         with suppress(OSError, ValueError):  # the tool reports an unreadable file
             assigned = assignments(file.name, file.read_bytes())
             values |= {name: value for name, value in assigned.items() if name in values}
-    _mask(workdir, values.values(), in_terraform_data=())
+    _register_masks(workdir, values.values(), in_terraform_data=())
 
 
 def mask_state(workdir: Workdir, state: Mapping[str, Any]) -> None:
@@ -63,11 +61,11 @@ def mask_state(workdir: Workdir, state: Mapping[str, Any]) -> None:
     for resource in state.get("resources", ()):
         for instance in resource.get("instances", ()):
             paths = instance.get("sensitive_attributes") or ()
-            marked = (_follow(instance.get("attributes"), path) for path in paths)
+            marked = (_attribute_at(instance.get("attributes"), path) for path in paths)
             (in_terraform_data if resource.get("type") == _TERRAFORM_DATA else values).extend(marked)
             if resource.get("type") == _REMOTE_STATE:
                 values.extend(_sensitive_remote_outputs(workdir, instance.get("attributes")))
-    _mask(workdir, values, in_terraform_data)
+    _register_masks(workdir, values, in_terraform_data)
 
 
 def mask_plan(workdir: Workdir, plan: Mapping[str, Any]) -> None:
@@ -77,20 +75,20 @@ def mask_plan(workdir: Workdir, plan: Mapping[str, Any]) -> None:
     in_terraform_data: list[Any] = []
     for resource in (*plan.get("resource_changes", ()), *plan.get("resource_drift", ())):
         (in_terraform_data if resource.get("type") == _TERRAFORM_DATA else values).extend(
-            _marked_sides(resource["change"])
+            _marked_before_and_after(resource["change"])
         )
     for change in plan.get("output_changes", {}).values():
-        values.extend(_marked_sides(change))
+        values.extend(_marked_before_and_after(change))
     for invocation in plan.get("action_invocations") or ():
-        values.extend(_marked(invocation.get("config_values"), invocation.get("config_sensitive")))
+        values.extend(_marked_parts(invocation.get("config_values"), invocation.get("config_sensitive")))
     for state in (plan.get("prior_state", {}).get("values", {}), plan.get("planned_values", {})):
         for resource in _resources(state.get("root_module", {})):
-            values.extend(_marked(resource.get("values"), resource.get("sensitive_values")))
+            values.extend(_marked_parts(resource.get("values"), resource.get("sensitive_values")))
             if resource.get("type") == _REMOTE_STATE:
                 values.extend(_sensitive_remote_outputs(workdir, resource.get("values")))
         values.extend(output.get("value") for output in state.get("outputs", {}).values() if output.get("sensitive"))
     values.extend(_sensitive_settings(plan.get("configuration", {}).get("root_module", {}), {}))
-    _mask(workdir, values, in_terraform_data)
+    _register_masks(workdir, values, in_terraform_data)
 
 
 def sensitive_reads(workdir: Workdir) -> tuple[str, ...]:
@@ -106,7 +104,7 @@ def may_generate_sensitive_values(plan_output: bytes) -> bool:
     return _UNKNOWN_INPUT.search(plan_output) is not None
 
 
-def _mask(workdir: Workdir, values: Iterable[Any], in_terraform_data: Iterable[Any]) -> None:
+def _register_masks(workdir: Workdir, values: Iterable[Any], in_terraform_data: Iterable[Any]) -> None:
     """Register sensitive values with the unit's masker.
 
     `values` are masked only for display (`masker.hide`), because the tool rejects an unmarked output that uses them.
@@ -114,8 +112,8 @@ def _mask(workdir: Workdir, values: Iterable[Any], in_terraform_data: Iterable[A
     (`masker.add`), and nyl refuses to store an output that contains it.
     """
     context = workdir.context
-    display_only = set(_texts(list(values)))
-    secrets = set(_texts(list(in_terraform_data)))
+    display_only = set(_maskable_texts(list(values)))
+    secrets = set(_maskable_texts(list(in_terraform_data)))
     if not display_only and not secrets:
         return
     public_text = _public_text(workdir)
@@ -151,14 +149,14 @@ def _may_occur_by_chance(text: str, module_source: str) -> bool:
     return text.isalpha() or module_source.count(text) > module_source.count(f'sensitive("{text}")')
 
 
-def _texts(value: Any) -> Iterator[str]:
+def _maskable_texts(value: Any) -> Iterator[str]:
     """Yield the strings and numbers in a value that are long enough to be masked."""
     if isinstance(value, dict | list):
         for item in value.values() if isinstance(value, dict) else value:
-            yield from _texts(item)
+            yield from _maskable_texts(item)
     elif isinstance(value, str | int | float):
         lines = [line.strip() for line in str(value).splitlines() if line.strip()]
-        long_lines = [line for line in lines if len(line) >= _SHORTEST]
+        long_lines = [line for line in lines if len(line) >= _MIN_MASKED_LENGTH]
         # The masker also masks each line of a value separately, so a value with a short line is passed in parts.
         if lines and long_lines == lines:
             yield str(value)
@@ -166,9 +164,9 @@ def _texts(value: Any) -> Iterator[str]:
             yield from long_lines
 
 
-def _marked_sides(change: Mapping[str, Any]) -> Iterator[Any]:
+def _marked_before_and_after(change: Mapping[str, Any]) -> Iterator[Any]:
     for side in ("before", "after"):
-        yield from _marked(change.get(side), change.get(f"{side}_sensitive"))
+        yield from _marked_parts(change.get(side), change.get(f"{side}_sensitive"))
 
 
 def _resources(module: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
@@ -192,19 +190,19 @@ def _sensitive_settings(module: Mapping[str, Any], arguments: Mapping[str, Any])
         yield from _sensitive_settings(call.get("module", {}), call.get("expressions", {}))
 
 
-def _marked(value: Any, marks: Any) -> Iterator[Any]:
+def _marked_parts(value: Any, marks: Any) -> Iterator[Any]:
     """Yield the parts of a value that are true in the same-shaped `marks`."""
     if marks is True:
         yield value
     elif isinstance(marks, dict) and isinstance(value, dict):
         for name, mark in marks.items():
-            yield from _marked(value.get(name), mark)
+            yield from _marked_parts(value.get(name), mark)
     elif isinstance(marks, list) and isinstance(value, list):
         for item, mark in zip(value, marks, strict=False):
-            yield from _marked(item, mark)
+            yield from _marked_parts(item, mark)
 
 
-def _follow(value: Any, path: Iterable[Mapping[str, Any]]) -> Any:
+def _attribute_at(value: Any, path: Iterable[Mapping[str, Any]]) -> Any:
     """Return the attribute at a path of `sensitive_attributes`, or None if it does not exist."""
     try:
         for step in path:

@@ -1,4 +1,11 @@
-"""Name a Terraform state after its location."""
+"""Name a Terraform state after its location, such as `Terraform state s3(bucket=infra, key=app.tfstate)`.
+
+Claims compare these names to keep two units from managing one state. `state_name` therefore normalizes a backend's
+settings, and removes credentials. `declared_state` finds those settings before the unit runs. In increasing order of
+precedence, they come from environment variables, the backend block, `spec.backendFiles` and `spec.backend`.
+
+A setting that is `UNKNOWN` or a reference has no value until run time, and its state has no name until then.
+"""
 
 import posixpath
 import re
@@ -34,14 +41,24 @@ _PARTITION = re.compile(r"(cn|eusc|us-gov|[a-z]+-iso[a-z]?)-")
 """The prefix of an AWS region whose bucket names are separate from those of the commercial regions."""
 _CONNECTION_KEYWORD = re.compile(r"(\w+)\s*=\s*('(?:\\.|[^'\\])*'|\S*)")
 """One pair in a connection string such as `host=db dbname='my app'`."""
-_CONNECTION_URL = re.compile(r"(\w+://)(?:([^/]*)@)?([^/?]*)/?([^?]*)(.*)", re.DOTALL)
-"""The scheme, login, server, database and query of `postgres://me:secret@db:5432/app?sslmode=disable`."""
-_CREDENTIALS = re.compile(
-    r"(?<=://)[^/]*@|(?:^|[?& ])[\w-]*(?:user|pass|token|secret|sig|credential|auth|api_?key|ssl)[\w-]*\s*=\s*"
-    r"(?:'(?:\\.|[^'\\])*'|[^& ]*)",
-    re.IGNORECASE,
+_CONNECTION_URL = re.compile(
+    r"""
+    (\w+://)        # postgres://
+    (?:([^/]*)@)?   # me:secret@
+    ([^/?]*)        # db:5432
+    /?([^?]*)       # /app
+    (.*)            # ?sslmode=disable
+    """,
+    re.DOTALL | re.VERBOSE,
 )
-"""The `me:secret@` of a URL, or a parameter such as `?token=abc` or `password=abc`."""
+_CREDENTIALS = re.compile(
+    r"""
+    (?<=://)[^/]*@  # the `me:secret@` of a URL, or a parameter such as `?token=abc` or `password='a b'`
+    | (?:^|[?& ]) [\w-]* (?:user|pass|token|secret|sig|credential|auth|api_?key|ssl) [\w-]*
+      \s*=\s* (?:'(?:\\.|[^'\\])*' | [^& ]*)
+    """,
+    re.IGNORECASE | re.VERBOSE,
+)
 
 
 def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAULT_WORKSPACE) -> str | None:
@@ -55,11 +72,11 @@ def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAU
         return None
     if backend == "local" and workspace != DEFAULT_WORKSPACE:
         defaults = {"workspace_dir": None}
-    values = _location_settings(backend, settings, defaults)
+    values = _normalized_location(backend, settings, defaults)
     if not all(isinstance(value, str) for value in values.values()):
         return None
     if backend == "local":
-        path = _local_path(values, workspace)
+        path = local_state_path(values, workspace)
         return f"Terraform state {path}" if posixpath.isabs(path) else None
     if backend == "s3":
         prefix = values.pop("workspace_key_prefix")
@@ -81,10 +98,10 @@ def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAU
 
 def state_location(backend: Backend, variables: Mapping[str, str]) -> Mapping[str, Any]:
     """Return the settings that locate a state, completed from environment variables. They may contain credentials."""
-    from_variables = _settings_from_variables(backend.type, variables, variables.get)
+    from_variables = settings_from_variables(backend.type, variables, variables.get)
     non_empty = {name: value for name, value in from_variables.items() if value}
     settings = {**_CONNECTION_DEFAULTS, **non_empty, **backend.settings}
-    return _location_settings(backend.type, settings, STATE_LOCATION.get(backend.type, {}))
+    return _normalized_location(backend.type, settings, STATE_LOCATION.get(backend.type, {}))
 
 
 def required_settings(backend: str) -> list[str]:
@@ -99,15 +116,15 @@ def declared_state(program: str, spec: Mapping[str, Any], source: ClaimSource) -
     block = read_module(*source.paths[SOURCE], program).backend if SOURCE in source.paths else None
     backend = block.name if block else spec.get("backendType")
     overrides = spec.get("backend", {})
-    workspace = spec.get("workspace") or _spec_variable(spec, "TF_WORKSPACE") or DEFAULT_WORKSPACE
+    workspace = spec.get("workspace") or _spec_env_value(spec, "TF_WORKSPACE") or DEFAULT_WORKSPACE
     if backend is None or _is_reference(overrides) or not isinstance(workspace, str):
         return None
-    if _spec_variable(spec, "TF_CLI_ARGS_init") or _spec_variable(spec, "TF_CLI_ARGS"):  # may contain -backend-config
+    if _spec_env_value(spec, "TF_CLI_ARGS_init") or _spec_env_value(spec, "TF_CLI_ARGS"):  # may contain -backend-config
         return None
     from_files = _backend_file_settings(spec.get("backendFiles", ()), source)
     if from_files is None:
         return None
-    from_variables = _settings_from_variables(backend, _listed_variables(spec), partial(_spec_variable, spec))
+    from_variables = settings_from_variables(backend, listed_variables(spec), partial(_spec_env_value, spec))
     from_block = block.settings if block else {}
     name = state_name(backend, {**from_variables, **from_block, **from_files, **overrides}, workspace)
     return None if name is None else (name,)
@@ -122,7 +139,9 @@ def _backend_file_settings(paths: Sequence[str], source: ClaimSource) -> Mapping
     return read_backend_files(project.tree, map(project.locate, paths))
 
 
-def _location_settings(backend: str, settings: Mapping[str, Any], defaults: Mapping[str, str | None]) -> dict[str, Any]:
+def _normalized_location(
+    backend: str, settings: Mapping[str, Any], defaults: Mapping[str, str | None]
+) -> dict[str, Any]:
     """Return the value of each setting in `defaults`, normalized for the `pg` and `s3` backends."""
     values = {name: _nested_setting(settings, name) or default for name, default in defaults.items()}
     if backend == "pg" and isinstance(values["conn_str"], str):
@@ -188,7 +207,7 @@ def _s3_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
     return values
 
 
-def _local_path(settings: Mapping[str, Any], workspace: str) -> str:
+def local_state_path(settings: Mapping[str, Any], workspace: str) -> str:
     """Return the state file of a `local` backend."""
     if workspace == DEFAULT_WORKSPACE:
         return posixpath.normpath(str(settings["path"]))
@@ -201,7 +220,7 @@ def _without_credentials(setting: str, value: str) -> str:
     return value.strip("/ ")
 
 
-def _spec_variable(spec: Mapping[str, Any], name: str) -> Any:
+def _spec_env_value(spec: Mapping[str, Any], name: str) -> Any:
     """Return the value that a unit sets for an environment variable, or UNKNOWN if the runner provides it."""
     env = spec.get("env", {})
     patterns = (*env.get("passthrough", ()), *env.get("optional", ()), *env.get("secrets", ()))
@@ -209,23 +228,24 @@ def _spec_variable(spec: Mapping[str, Any], name: str) -> Any:
     return env.get("values", {}).get(name, UNKNOWN if is_from_runner else None)
 
 
-def _listed_variables(spec: Mapping[str, Any]) -> set[str]:
+def listed_variables(spec: Mapping[str, Any]) -> set[str]:
+    """Return the names and patterns of the environment variables in `spec.env`."""
     return {name for names in spec.get("env", {}).values() for name in names}
 
 
-def _settings_from_variables(backend: str, listed: Collection[str], value_of: Callable[[str], Any]) -> dict[str, Any]:
+def settings_from_variables(backend: str, listed: Collection[str], value_of: Callable[[str], Any]) -> dict[str, Any]:
     """Return the backend settings that come from environment variables.
 
     One of the `SERVER_VARIABLES` is used only if it is `listed` by name in `spec.env`. Otherwise a pattern such as
     `AWS_*` would make nearly every state's location unknown until run time.
     """
-    settings = {setting: value_of(name) for setting, name in _location_variables(backend).items()}
+    settings = {setting: value_of(name) for setting, name in _variable_names(backend).items()}
     for setting, names in SERVER_VARIABLES.get(backend, {}).items():
         settings[setting] = next(filter(None, (value_of(name) for name in names if name in listed)), None)
     return settings
 
 
-def _location_variables(backend: str) -> dict[str, str]:
+def _variable_names(backend: str) -> dict[str, str]:
     """Return the environment variables that complete a backend's location, by setting."""
     prefix = _VARIABLE_PREFIX.get(backend)
     if not prefix:

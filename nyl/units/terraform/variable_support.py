@@ -1,4 +1,4 @@
-"""Tell which commands accept variables."""
+"""Tell which commands accept variables. For example, `tofu state mv` accepts `-var-file` only since OpenTofu 1.8."""
 
 import re
 from collections.abc import Callable, Iterable

@@ -1,19 +1,11 @@
-"""A unit's working directory: its root module, initialized with its variables, backend and workspace.
+"""Run commands in a unit's root module, with its variables, backend and workspace.
 
     with open_workdir("tofu", unit, context) as workdir:  # runs `tofu init`
-        workdir.run("plan")
+        result = workdir.run("plan")                      # shows the output
+        outputs = workdir.read_json("output", "-json")    # captures it
 
-`open_workdir` deletes the files that it generated on exit. `prepared` leaves them, for `nyl exec`. "The tool" is
-Terraform or OpenTofu, which Terragrunt may wrap.
-
-In two cases, an override file replaces the backend with an empty local state, the *scratch state*. Despite its name,
-`Workdir.workspace_exists` is False in both:
-
-* The workspace does not exist. Planning must not create it, but most backends would as soon as a command reads it.
-  Before a command writes state, `with_workspace` restores the real backend and creates the workspace.
-* A plan finds that the state does not exist, and cannot create it, as with read-only credentials.
-
-`Workdir` runs the tool's commands. The private functions after it, starting with `_prepare`, initialize the module.
+After `run` or `read`, check the exit code, and raise `workdir.failed(...)` if it is unexpected. `read_all` and
+`read_json` do that themselves. "The tool" is Terraform or OpenTofu, which Terragrunt may wrap.
 """
 
 import json
@@ -41,7 +33,7 @@ from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import FailureCategory, NativeCommand
 from nyl.units.terraform.analysis.configuration import SUFFIXES
 from nyl.units.terraform.backend import BACKEND_RECORD, DEFAULT_WORKSPACE, Backend, read_backend
-from nyl.units.terraform.binary import PRIVATE, Binary, planned_by, query_version
+from nyl.units.terraform.binary import NO_EXTRA_ARGUMENTS, Binary, planned_by, query_version
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.variable_support import var_command
 
@@ -49,7 +41,7 @@ if TYPE_CHECKING:
     from nyl.units.terraform.terragrunt.session import TerragruntSession
 _SELECTED_WORKSPACE = "environment"
 """The file in the data directory that `workspace select` writes, as in a Terragrunt hook."""
-_REAL_BACKEND = "real-backend.json"
+REAL_BACKEND_RECORD = "real-backend.json"
 """Where `BACKEND_RECORD`, the backend settings that `init` saved, is moved while the scratch state is in use."""
 _PREAMBLE = "encountered problems during initiali"
 """Part of a generic error that precedes the specific ones."""
@@ -59,7 +51,7 @@ _LOCATION = re.compile(r"^\s*on (.+? line \d+)[,:]", re.MULTILINE)
 """Captures `main.tf line 3` in `on main.tf line 3, in module "vpc":`."""
 _SETUP_COMMANDS = ("init", "workspace", "plan")
 """The commands that run in `as_setup`. `plan` is included because its changes are printed only after it has exited."""
-_INIT = ("init", "-input=false", "-no-color")
+INIT_ARGUMENTS = ("init", "-input=false", "-no-color")
 _THROUGH_TERRAGRUNT = ("init", "plan", "apply", "destroy", "import", "refresh", "console")
 """The commands that need Terragrunt's hooks and `extra_arguments`."""
 
@@ -78,7 +70,7 @@ class Workdir(Struct, frozen=True, dict=True):
     var_files: tuple[Path, ...]
     """In increasing order of precedence, with `spec.variables` last."""
     workspace_exists: bool = True
-    """False while commands use the scratch state."""
+    """Whether the backend has the workspace's state. If not, commands use an empty local one, the scratch state."""
     terragrunt: "TerragruntSession | None" = None
 
     @property
@@ -99,7 +91,7 @@ class Workdir(Struct, frozen=True, dict=True):
     @cached_property
     def backend(self) -> Backend:
         """The unit's effective backend. Raises TerraformError."""
-        return read_backend(self.data / (BACKEND_RECORD if self.workspace_exists else _REAL_BACKEND))
+        return read_backend(self.data / (BACKEND_RECORD if self.workspace_exists else REAL_BACKEND_RECORD))
 
     @property
     def initialized_by(self) -> str | None:
@@ -140,7 +132,9 @@ class Workdir(Struct, frozen=True, dict=True):
         options = ["-lockfile=readonly"] if self.unit.spec.get("lockfile") == "readonly" else []
         files = map(self.context.located, self.unit.spec.get("backendFiles", ()))
         options += [_backend_file_option(self, file) for file in files]
-        return self.run(*_INIT, *arguments, *options, *_backend_options(self, self.unit.spec.get("backend", {})))
+        return self.run(
+            *INIT_ARGUMENTS, *arguments, *options, *backend_options(self, self.unit.spec.get("backend", {}))
+        )
 
     def with_variables(self, **variables: str) -> "Workdir":
         """Return a copy with additional environment variables."""
@@ -166,11 +160,11 @@ class Workdir(Struct, frozen=True, dict=True):
         return self._check_result(result)
 
     def read(
-        self, *arguments: str, variables: Mapping[str, str] = PRIVATE, keep: Callable[[bytes], bytes] = bytes
+        self, *arguments: str, variables: Mapping[str, str] = NO_EXTRA_ARGUMENTS, keep: Callable[[bytes], bytes] = bytes
     ) -> ToolResult:
         """Run the tool and capture its stdout. Raises TerraformError if it is interrupted or cannot start.
 
-        `variables` are additional environment variables. The default, `PRIVATE`, clears the user's `TF_CLI_ARGS`.
+        `variables` are additional environment variables. The default clears the user's `TF_CLI_ARGS`.
         `keep` receives each chunk of stdout and returns the bytes to capture.
         """
         argv = self._argv(arguments)
@@ -282,7 +276,8 @@ def as_setup(context: ExecutionContext) -> Iterator[None]:
         context.is_setting_up = False
 
 
-def _backend_options(workdir: Workdir, settings: Mapping[str, Any]) -> tuple[str, ...]:
+def backend_options(workdir: Workdir, settings: Mapping[str, Any]) -> tuple[str, ...]:
+    """Write backend settings to a private file, and return the options of `init` that pass it."""
     if not settings:
         return ()
     file = workdir.place("backend.json")

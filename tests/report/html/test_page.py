@@ -10,7 +10,7 @@ from nyl.core.diagnostics import Diagnostic, Location
 from nyl.engine.execution.unit_reports import condition_warnings
 from nyl.engine.model.activity import RecentRun
 from nyl.engine.model.results import EnvironmentReport, UnitState
-from nyl.report.html import page as layout
+from nyl.report.html import placement
 from nyl.report.html.page import html_text
 from tests.report.builders import section, unit
 from tests.report.html.reports import NOW, environment, recorded, status
@@ -60,10 +60,12 @@ def test_mass_failures_are_counted() -> None:
 
 def test_unrelated_environments_follow_the_promotion_chain() -> None:
     sections = [environment("dev", {}), environment("lab", {}), environment("production", {}, after="dev")]
-    assert [entry.environment for entry in layout.promotion_order(sections)] == ["dev", "production", "lab"]
+    assert [entry.environment for entry in placement.promotion_order(sections)] == ["dev", "production", "lab"]
 
 
 def test_environments_may_order_the_same_units_differently() -> None:
     states = {"a": "current", "b": "current"}
-    graph = layout.environment_graph([environment("dev", states, ("a", "b")), environment("test", states, ("b", "a"))])
+    graph = placement.environment_graph(
+        [environment("dev", states, ("a", "b")), environment("test", states, ("b", "a"))]
+    )
     assert ([node.column for node in graph.nodes.values()], len(graph.links)) == ([0, 1], 2)

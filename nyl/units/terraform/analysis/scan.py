@@ -7,8 +7,7 @@ results in a `FileReads`, named `reads` throughout:
     source_dir = "../lambda"    The provider may read this directory, so its files go into `reads.possible`.
     file(var.unknown)           This could read any file, so the line goes into `reads.unbounded`, for a warning.
 
-The required and possible files become part of the unit's execution key and checkout. An input that the key cannot
-cover, such as that third line or a remote module on a branch, produces a warning.
+The required and possible files become part of the unit's execution key and checkout.
 
 A `Scope` evaluates the expressions in one call of a module. In the resulting strings, `ANY` stands for unknown text
 and `CLONE` for the absolute path of the repository root. `is_known` accepts only a string without `ANY`.
@@ -26,7 +25,7 @@ from nyl.units.terraform.analysis.configuration import Module, version_files
 from nyl.units.terraform.analysis.evaluation import Frame, Scope
 from nyl.units.terraform.analysis.file_reads import SYMLINK, FileReads
 from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan
-from nyl.units.terraform.analysis.scan_warnings import _file_warnings, _module_warnings, _moving_modules
+from nyl.units.terraform.analysis.scan_warnings import file_warnings, unpinned_modules, unpinned_warnings
 from nyl.units.terraform.analysis.syntax import HclBlock
 from nyl.units.terraform.analysis.values import ANY, CLONE, Choice, Value, either, elements, is_known
 from nyl.units.terraform.analysis.variables import automatic_var_files
@@ -75,7 +74,7 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
     unpinned: Mapping[str, Location] = {}
     try:
         scopes = list(_scan_module(scope, reads))
-        unpinned = _moving_modules(scopes)
+        unpinned = unpinned_modules(scopes)
     except RecursionError:  # The scan is incomplete, so the module could read any file.
         reads.unbounded.add(Location(root))
 
@@ -87,7 +86,7 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
     if request.spec.get("prepare"):  # That command may download the local modules that were not found.
         reads.missing_modules.clear()
 
-    warnings = {*_module_warnings(unpinned), *_file_warnings(request, reads, program_blocks)}
+    warnings = {*unpinned_warnings(unpinned), *file_warnings(request, reads, program_blocks)}
     has_syntax_errors = any(scanned.syntax_errors for scanned in scanned_modules)
     may_read_any_file = bool(program_blocks or reads.unbounded or has_syntax_errors)
     return DiscoveredInputs(
@@ -137,21 +136,21 @@ def block_arguments(scope: Scope, block: HclBlock, outer: Frame) -> Iterator[tup
 
 def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: FileReads) -> None:
     """Add the files that a block's arguments may refer to. Lists and maps are searched at any depth."""
-    pending = [(name, value) for name, value in arguments if not _is_written_file_or_module_source(block, name)]
+    queue = [(name, value) for name, value in arguments if not _is_written_file_or_module_source(block, name)]
     seen = set()  # the instances of a block share most of their values
-    while pending:
-        name, value = pending.pop()
+    while queue:
+        name, value = queue.pop()
         identity = (name, value if isinstance(value, str) else id(value))
         if name in _UNREAD_ARGUMENTS or identity in seen:
             continue
         seen.add(identity)
         if isinstance(value, Choice):  # one of several values, as from `var.unknown ? "a.sh" : "b.sh"`
-            pending += [(name, option) for option in value.options]
+            queue += [(name, option) for option in value.options]
         elif isinstance(value, list | dict):
             for key, item in elements(value):
                 # A map's key acts as an argument's name. A list has indexes, and a set maps each item to itself.
                 is_map_key = is_known(key) and key != item
-                pending.append((key if is_map_key else name, item))
+                queue.append((key if is_map_key else name, item))
         elif isinstance(value, str):
             _scan_string(block, name, value, reads)
 
@@ -168,7 +167,7 @@ def _scan_string(block: HclBlock, argument: str, value: str, reads: FileReads) -
         if value.startswith(ANY):
             reads.unbounded.add(block.location)
         elif _is_archive(block):
-            reads.archived.add((block.location, value))  # `_built_archive_warnings` checks that Git has this path
+            reads.archived.add((block.location, value))  # causes a warning unless Git has this path
     for path in _possible_paths(argument, value):
         # `cd ../shared` in a command, or "../${var.unknown}", can match far more files than are read. If the user has
         # listed some of the matches in `spec.files`, `narrow` adds only those.

@@ -1,4 +1,11 @@
-"""Warn about inputs that the execution key cannot cover."""
+"""Warn about the inputs of a Terraform module that can change without running its unit again.
+
+    source = "git::https://example.com/vpc.git?ref=main"    `unpinned_modules`, then `unpinned_warnings`
+    file(var.unknown)                                       `file_warnings`
+
+Both follow a scan, which evaluates each call of a module in a `Scope`, and collects the paths in `reads`. In an
+evaluated string, `ANY` stands for unknown text, and `is_known` accepts only a string without it.
+"""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -21,7 +28,7 @@ _FIXED_REF = re.compile(r"[0-9a-f]{7,64}|v?\d+|(.*\D)?\d+\.\d+(\.\d+)*([-+].*)?"
 _EXACT_VERSION = re.compile(r"\s*=?\s*v?\d[\w.+-]*\s*")  # such as "5.1.0" or "= 5.1.0"
 
 
-def _moving_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
+def unpinned_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
     """Return the name and location of each `module` block whose source is unpinned, according to `can_move`."""
     unpinned: dict[str, Location] = {}
     for scope in scopes:
@@ -55,23 +62,24 @@ def can_move(source: object, version: object) -> bool:
     return False
 
 
-def _module_warnings(unpinned: Mapping[str, Location]) -> Iterator[Diagnostic]:
+def unpinned_warnings(unpinned: Mapping[str, Location]) -> Iterator[Diagnostic]:
+    """Yield one warning for the result of `unpinned_modules`, unless that is empty."""
     if unpinned:
-        yield _summary(
+        yield _combined_warning(
             "The unit does not run again when an unpinned remote module changes",
             unpinned,
             "set `?ref=` to a commit id or version tag; for a registry module, set an exact `version`",
         )
 
 
-def _summary(problem: str, blocks: Mapping[str, Location], fix: str) -> Diagnostic:
+def _combined_warning(problem: str, blocks: Mapping[str, Location], fix: str) -> Diagnostic:
     """Return one warning that names several blocks, at the location of the first."""
     names = list(blocks)
     more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
     return untracked_warning(blocks[names[0]], f"{problem}: {', '.join(names[:_MAX_NAMES])}{more}.", fix)
 
 
-def _file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence[Location]) -> Iterator[Diagnostic]:
+def file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence[Location]) -> Iterator[Diagnostic]:
     """Report the files that the execution key or the checkout may lack. `program_blocks` run a local program."""
     if program_blocks and not request.spec.get("files"):
         yield from _built_archive_warnings(reads)

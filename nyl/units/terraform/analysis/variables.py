@@ -1,4 +1,8 @@
-"""Look up a root module's variables."""
+"""Look up a root module's variables without running Terraform, for code that evaluates its expressions.
+
+With `region = "eu"` in `terraform.tfvars`, `RootVariables.value("region", default)` returns `"eu"`. In such a `Value`,
+the string `ANY` marks what is unknown, and can be part of a longer string. `either([a, b])` may be `a` or `b`.
+"""
 
 import posixpath
 from collections.abc import Iterable, Mapping
@@ -30,15 +34,15 @@ class RootVariables:
         self._file_values: list[Value] = []
         for tree, path in var_files:
             for file in parse_files(tree, [path], "json-values" if path.endswith(".json") else "hcl").values():
-                values = {name: _value(constant(expression)) for name, expression in file.attributes.items()}
+                values = {name: _as_value(constant(expression)) for name, expression in file.attributes.items()}
                 is_invalid = bool(file.blocks)  # a syntax error also appears as a block
                 self._file_values.append(ANY if is_invalid else values)
-        self._spec_values = _value(spec.get("variables", {}))
+        self._spec_values = _as_value(spec.get("variables", {}))
 
     @property
     def workspace(self) -> Value:
         """The value of `terraform.workspace`."""
-        return _value(self._spec.get("workspace")) or self.environment("TF_WORKSPACE", "default")
+        return _as_value(self._spec.get("workspace")) or self.environment("TF_WORKSPACE", "default")
 
     @property
     def has_extra_arguments(self) -> bool:
@@ -59,7 +63,7 @@ class RootVariables:
         """Return the value of an environment variable. One that comes from the runner or a secret can be anything."""
         env = self._spec.get("env", {})
         patterns = [pattern for field in ("passthrough", "optional", "secrets") for pattern in env.get(field, ())]
-        values = _value(env.get("values", {}))
+        values = _as_value(env.get("values", {}))
         if values == ANY:
             return either([default, ANY])
         if values.get(name) is not None:
@@ -69,12 +73,12 @@ class RootVariables:
         return default
 
 
-def _value(data: Any) -> Value:
+def _as_value(data: Any) -> Value:
     """Convert data to a `Value`: `UNKNOWN` and a spec's references, which only a run resolves, are `ANY`."""
     if isinstance(data, Mapping):
-        return ANY if REFERENCE_KEYS.intersection(data) else {name: _value(item) for name, item in data.items()}
+        return ANY if REFERENCE_KEYS.intersection(data) else {name: _as_value(item) for name, item in data.items()}
     if isinstance(data, list | tuple):
-        return [_value(item) for item in data]
+        return [_as_value(item) for item in data]
     return ANY if data is UNKNOWN else data
 
 

@@ -2,7 +2,7 @@
 
 A *deployment* is one way to apply a module: its directory, environment and arguments. Deployments with the same
 *pattern* become one unit. For example, `envs/dev/app` and `envs/prod/app` both have the pattern `envs/*/app`. A
-directory without an environment in its path is its own pattern. A *stage* is a well-known environment name, like `dev`.
+directory without an environment in its path is its own pattern. Usual names, such as `dev`, are *known words*.
 A *project* is an entry of `atlantis.yaml`. It arrives here as a deployment whose `project` field is set.
 If the evidence is ambiguous, the deployment gets a *question*: a problem that disables the unit until it is answered.
 
@@ -23,12 +23,12 @@ from nyl.units.terraform.layouts.deployments import ArgumentFile, RootDeployment
 from nyl.units.terraform.layouts.names import (
     EnvironmentDirectory,
     as_name,
-    clear_stages,
+    clear_environments,
     environment_directories,
     is_production,
     is_same_environment,
-    stage,
-    stages,
+    known_environment,
+    known_environments,
     without_environment,
     words,
 )
@@ -180,9 +180,11 @@ def _atlantis_deployments(
     for listed in projects:
         suggested = list(_project_environments(listed, from_path, is_only_project=len(projects) == 1))
         deployment = replace(listed, environment=next(iter(suggested), None), evidence="atlantis.yaml")
-        # Compare the chosen name with the others, if both contain a stage: `prod.tfvars` contradicts `envs/dev/app`.
+        # Compare the chosen name with the others, if both have a known word: `prod.tfvars` contradicts `envs/dev/app`.
         conflicts = (
-            _conflict_question(suggested[0], name) for name in suggested if stages(name) and stages(suggested[0])
+            _conflict_question(suggested[0], name)
+            for name in suggested
+            if known_environments(name) and known_environments(suggested[0])
         )
         deployment = _with_problem(deployment, next(filter(None, conflicts), None))
         may_use_server_workflow = listed.project and not (listed.project.has_workflow or listed.var_files)
@@ -200,8 +202,8 @@ def _project_environments(
     """Yield the environments that an Atlantis project's path and settings suggest, the most reliable one first.
 
     1. The directory, such as `envs/prod/app`, if the module has no other project.
-    2. The stages in the workspace and in the paths of argument files, such as `prod.tfvars`.
-    3. If step 2 finds none and the directory has no environment, the first stage in the project's name, backend
+    2. The known words in the workspace and in the paths of argument files, such as `prod.tfvars`.
+    3. If step 2 finds none and the directory has no environment, the first known word in the project's name, backend
        settings or variables.
     4. The directory, even if the module has several projects.
     5. Without an environment in the directory, the workspace or project name, if the module has several projects.
@@ -217,12 +219,16 @@ def _project_environments(
     # A project or workspace is often named after its directory, whose words were already considered.
     directory_words = set(words(deployment.directory))
     workspace_and_paths = (workspace, *reversed(paths))
-    stage_words = [word for text in workspace_and_paths for word in stages(text) if word not in directory_words]
-    find_stages = clear_stages if is_only_project else stages  # `clear_stages` omits ambiguous words, such as `test`
-    in_name_or_values = [word for text in (name, *values) for word in find_stages(text) if word not in directory_words]
-    if not stage_words and not from_path:
-        stage_words = in_name_or_values[:1]
-    yield from (as_name([word]) for word in stage_words)  # step 2, or else step 3
+    known_words = [
+        word for text in workspace_and_paths for word in known_environments(text) if word not in directory_words
+    ]
+    find_names = (
+        clear_environments if is_only_project else known_environments
+    )  # `clear_environments` omits ambiguous words, such as `test`
+    in_name_or_values = [word for text in (name, *values) for word in find_names(text) if word not in directory_words]
+    if not known_words and not from_path:
+        known_words = in_name_or_values[:1]
+    yield from (as_name([word]) for word in known_words)  # step 2, or else step 3
     if from_path:  # step 4
         yield from_path.environment
     elif not is_only_project:  # step 5
@@ -232,14 +238,14 @@ def _project_environments(
 
 
 def _with_hinted_environments(deployments: Sequence[RootDeployment], hints: _Hints) -> list[RootDeployment]:
-    """Assign the remaining modules to the stage in their hints, provided that this yields at least two stages."""
+    """Assign the remaining modules to the known word in their hints, if this yields at least two environments."""
     hinted = {}
     for deployment in deployments:
-        names = [word for hint in hints.get(deployment.directory, ()) for word in clear_stages(hint)]
-        hints_agree = len(set(map(stage, names))) == 1  # `stage` returns the usual spelling
+        names = [word for hint in hints.get(deployment.directory, ()) for word in clear_environments(hint)]
+        hints_agree = len(set(map(known_environment, names))) == 1
         if deployment.environment is None and hints_agree:
             hinted[deployment.directory] = as_name(names[:1])
-    if len(set(map(stage, hinted.values()))) < 2:
+    if len(set(map(known_environment, hinted.values()))) < 2:
         return list(deployments)
     return [
         replace(each, environment=hinted[each.directory], evidence="backend settings and variables")
@@ -267,7 +273,7 @@ def _with_unnamed_production(deployments: Sequence[RootDeployment], hints: _Hint
             return deployment
         if pattern := patterns_by_words.get(tuple(words(directory))):
             return replace(deployment, pattern=pattern, production_directory=_production_directory(directory, pattern))
-        is_hinted = any(is_production(word) for hint in hints[directory] for word in clear_stages(hint))
+        is_hinted = any(is_production(word) for hint in hints[directory] for word in clear_environments(hint))
         return replace(deployment, production_directory=directory) if is_hinted else deployment
 
     return list(map(marked, deployments))
@@ -294,7 +300,9 @@ def _with_unique_patterns(deployments: Sequence[RootDeployment]) -> list[RootDep
         pattern = deployment.pattern
         if counts[pattern, deployment.environment] > 1:
             label = (deployment.project and deployment.project.name) or deployment.settings.get("workspace", "")
-            extra = [word for word in words(label) if not stage(word) and word not in words(deployment.directory)]
+            extra = [
+                word for word in words(label) if not known_environment(word) and word not in words(deployment.directory)
+            ]
             pattern = "-".join(filter(None, (pattern, *extra)))
         seen[pattern, deployment.environment] += 1
         number = seen[pattern, deployment.environment]

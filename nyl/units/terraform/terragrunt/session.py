@@ -221,12 +221,12 @@ class TerragruntSession:
             exit_code=result.exit_code,
         )
 
-    def check_backend(self, record: Path, workspace: str) -> None:
+    def check_backend(self, backend_file: Path, workspace: str) -> None:
         """Raise TerraformError if the state would be in the checkout, as with a path from `get_terragrunt_dir()`.
 
-        `record` is the file in which `init` stores the backend's settings, and not a record of the relay.
+        `init` stores the backend's settings in `backend_file`.
         """
-        backend = read_backend(record) if record.exists() else Backend("local", {})
+        backend = read_backend(backend_file) if backend_file.exists() else Backend("local", {})
         path = Path(backend.settings.get("path" if workspace == DEFAULT_WORKSPACE else "workspace_dir", ""))
         if backend.type == "local" and (not path.is_absolute() or path.resolve().is_relative_to(self._root)):
             raise TerraformError(
