@@ -18,13 +18,11 @@ therefore has a `question`: a problem that disables the generated unit until the
 
 import posixpath
 import re
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any
 
-from nyl.project.parsing.envelopes import has_template_tags
+from nyl.units.terraform.layouts.atlantis_steps import _REPOSITORY_ROOT, _list, _mapping, _StepEffects
 from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeployment, question
 from nyl.units.terraform.review import AdoptionProblem
 
@@ -32,26 +30,6 @@ FILE_NAMES = ("atlantis.yaml", "atlantis.yml")
 _UNIT_KINDS = {"opentofu": "OpenTofu", "terraform": "Terraform"}
 _EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?")  # `1.9.0` or `1.9.0-rc1`, but not `~> 1.9`
 _VALID_WORKSPACE = re.compile(r"(?!-|\.+$)[A-Za-z0-9._~&+=:@-]+")  # `prod-eu`, but not `-x`, `..` or `$ENV`
-_SHELL_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))")  # `${NAME}` or `$NAME`
-_ALLOWED_ENV_NAME = re.compile(r"(?!NYL_|TF_(?!VAR_))[A-Za-z_]\w*")  # no `NYL_*` or `TF_*`, except `TF_VAR_*`
-_TERRAFORM_PROGRAM = re.compile(r"(terraform|tofu)[\d.]*")  # such as `terraform1.5.7`
-_REPOSITORY_ROOT = "/\0"
-"""Stands for the repository's unknown path on the Atlantis server, with which `$DIR` starts. No real path has a NUL."""
-
-# A unit does not have to reproduce these programs, Terraform subcommands, and options of `init` and `plan`.
-_READ_ONLY_PROGRAMS = {
-    *("echo", "printf", "ls", "pwd", "cat", "grep"),
-    *("tflint", "tfsec", "checkov", "trivy", "infracost", "conftest"),
-}
-_IGNORED_SUBCOMMANDS = {"fmt", "validate", "show", "version", "output", "get", "providers", "apply"}
-"""Includes `apply`, because the unit applies its own plan."""
-_IGNORED_OPTIONS = {
-    *("input", "no-color", "upgrade", "reconfigure", "lock", "lock-timeout", "lockfile", "out", "parallelism"),
-    *("refresh", "compact-warnings", "detailed-exitcode", "get"),
-}
-
-_OPTIONS_WITH_VALUE = ("var", "var-file", "backend-config", "out", "lock-timeout", "parallelism")
-"""Their value can be the next argument, as in `-var-file prod.tfvars`."""
 
 
 def read_projects(
@@ -149,166 +127,3 @@ def _problems(
         yield question(text, "set spec.source.revision of the Environment to that branch")
     if version and not _EXACT_VERSION.fullmatch(version):
         yield AdoptionProblem(f"The terraform_version {version} is not an exact version.", "set spec.version")
-
-
-@dataclass
-class _StepEffects:
-    """What a workflow's steps pass to Terraform. Call `add_step` for each step in order, and then read the fields."""
-
-    directory: str
-    names_by_file: Mapping[str, frozenset[str]]
-    shell_variables: dict[str, str]
-    """The values with which `$NAME` is expanded in commands."""
-    selected_workspace: str | None = None
-    var_files: list[str] = field(default_factory=list)
-    backend_files: list[str] = field(default_factory=list)
-    variables: dict[str, str] = field(default_factory=dict)
-    backend: dict[str, str] = field(default_factory=dict)
-    env: dict[str, str] = field(default_factory=dict)
-    unknown: list[str] = field(default_factory=list)
-    """The steps, commands and options whose effect could not be determined."""
-
-    def add_step(self, step: Any) -> None:
-        """Record a step, which is a name such as `init`, or a mapping such as `{run: ./fetch-secrets.sh}`."""
-        body_by_name = {step: None} if isinstance(step, str) else _mapping(step)
-        for name, body in body_by_name.items():
-            if name in ("init", "plan"):
-                # Atlantis joins the arguments and passes them to a shell.
-                extra_args = " ".join(map(str, _list(_mapping(body).get("extra_args"))))
-                self._add_script(f"terraform {name} {extra_args}")
-                if name == "plan":
-                    self._add_built_in_plan()
-            elif name == "run":
-                self._add_script(str(body.get("command") if isinstance(body, Mapping) else body))
-            elif name == "env":
-                self._add_env_step(_mapping(body))
-            elif name not in ("apply", "show", "policy_check"):
-                self.unknown.append(name)
-
-    def _add_built_in_plan(self) -> None:
-        """Do as Atlantis's own `plan` step does: select the workspace, and pass `env/WORKSPACE.tfvars` if it exists."""
-        self.selected_workspace = self.shell_variables["WORKSPACE"]
-        path = f"env/{self.selected_workspace}.tfvars"
-        if posixpath.join(self.directory, path) in self.names_by_file:
-            self._add_file(path, self.var_files, self.variables)
-
-    def _add_env_step(self, step: Mapping[str, Any]) -> None:
-        """Record `env: {name: AWS_REGION, value: eu-west-1}`, both for the unit and for later steps."""
-        name = str(step.get("name"))
-        value = step.get("value")  # None if a `command` computes the value
-        if name in ("TF_IN_AUTOMATION", "TF_INPUT"):
-            return  # nyl sets these itself.
-        is_literal = isinstance(value, str) and not has_template_tags(value)  # a unit would evaluate template tags
-        if is_literal and _ALLOWED_ENV_NAME.fullmatch(name):
-            self.shell_variables[name] = self.env[name] = str(value)
-        else:
-            self.unknown.append(f"env {name}")
-
-    def _add_script(self, script: str) -> None:
-        """Expand the known shell variables, leave the others as they are, and record each command."""
-        expanded = _SHELL_VARIABLE.sub(lambda match: self.shell_variables.get(match[1] or match[2], match[0]), script)
-        for line in expanded.replace("\\\n", " ").splitlines():  # a trailing backslash continues a line
-            try:
-                commands = _split_commands(line)
-            except ValueError:  # an unclosed quote
-                self.unknown.append(line.strip())
-                continue
-            for command in commands:
-                self._add_command(command)
-
-    def _add_command(self, command: Sequence[str]) -> None:
-        program, *arguments = command
-        is_terraform = _TERRAFORM_PROGRAM.fullmatch(posixpath.basename(program))
-        if not is_terraform:
-            if not _is_harmless(program, arguments):
-                self.unknown.append(" ".join(command))
-            return
-        subcommand = arguments[0] if arguments else None
-        operands = _operands(arguments)
-        selects_workspace = operands[:2] in (["workspace", "select"], ["workspace", "new"]) and len(operands) > 2
-        passes_variables = any("-var" in word for word in arguments)  # as in `terraform apply -var-file=prod.tfvars`
-        if subcommand in ("init", "plan"):
-            self._add_options(iter(arguments[1:]))
-        elif selects_workspace:
-            self.selected_workspace = operands[2]
-        elif passes_variables or subcommand not in _IGNORED_SUBCOMMANDS:
-            self.unknown.append(" ".join(command))
-
-    def _add_options(self, arguments: Iterator[str]) -> None:
-        """Record the options of `init` or `plan`. `-backend-config` takes either a file or `NAME=VALUE`."""
-        for argument in arguments:
-            option, has_value, value = argument.lstrip("-").partition("=")
-            if not has_value and option in _OPTIONS_WITH_VALUE:
-                value = next(arguments, "")
-            if option == "var-file":
-                self._add_file(value, self.var_files, self.variables)
-            elif option == "backend-config" and "=" not in value:
-                self._add_file(value, self.backend_files, self.backend)
-            elif option in ("var", "backend-config") and _is_literal_assignment(value):
-                name, _, text = value.partition("=")
-                assignments = self.variables if option == "var" else self.backend
-                assignments[name] = text
-            elif option not in _IGNORED_OPTIONS:
-                self.unknown.append(f"-{option} {value}".strip())
-
-    def _add_file(self, argument: str, passed_files: list[str], assignments: dict[str, str]) -> None:
-        """Record a variable file or backend file. It overrides the earlier files and `NAME=VALUE` assignments."""
-        # In `app`, both `prod.tfvars` and `$DIR/prod.tfvars` become `app/prod.tfvars`.
-        absolute_path = posixpath.normpath(posixpath.join(_REPOSITORY_ROOT, self.directory, argument))
-        path = absolute_path.removeprefix(f"{_REPOSITORY_ROOT}/")
-        if path not in self.names_by_file:
-            self.unknown.append(f"{argument}, which is not a readable file in the repository")
-            return
-        if path in passed_files:
-            passed_files.remove(path)
-        passed_files.append(path)
-        # In `-var a=1 -var-file=f`, the file's `a` wins. In a unit, `variables` would win, so `a` must be dropped.
-        for name in self.names_by_file[path]:
-            assignments.pop(name, None)
-
-
-def _split_commands(line: str) -> list[list[str]]:
-    """Split `ls -l && pwd` into `[["ls", "-l"], ["pwd"]]`. Raises ValueError for an unclosed quote."""
-    lexer = shlex.shlex(line, posix=True, punctuation_chars=";&|")
-    lexer.whitespace_split = True
-    commands: list[list[str]] = [[]]
-    for word in lexer:
-        is_separator = word and not word.strip(";&|")
-        if is_separator:
-            commands.append([])
-        else:
-            commands[-1].append(word)
-    return [command for command in commands if command]
-
-
-def _is_harmless(program: str, arguments: Sequence[str]) -> bool:
-    """Return whether a command only reads files, or only deletes `.terraform`, which `init` creates again."""
-    if program == "rm":
-        return all(path.rstrip("/") in (".terraform", "./.terraform") for path in _operands(arguments))
-    is_redirected = any(">" in word for word in arguments)
-    return program in _READ_ONLY_PROGRAMS and not is_redirected
-
-
-def _operands(arguments: Sequence[str]) -> list[str]:
-    return [word for word in arguments if not word.startswith("-")]
-
-
-def _is_literal_assignment(assignment: str) -> bool:
-    """Return whether a unit can copy `NAME=VALUE` as a string: `region=eu`, but not `region=$REGION` or `ids=[1]`."""
-    _, has_value, value = assignment.partition("=")
-    needs_shell = re.search(r"[$`\0]", assignment)  # A NUL comes from `$DIR`; see `_REPOSITORY_ROOT`.
-    if not has_value or needs_shell or has_template_tags(assignment):
-        return False
-    return not value.startswith(("[", "{"))
-
-
-def _mapping(value: Any) -> Mapping[str, Any]:
-    if not isinstance(value, Mapping | None):
-        raise TypeError(f"expected a mapping, found {value!r}")
-    return value or {}
-
-
-def _list(value: Any) -> Sequence[Any]:
-    if not isinstance(value, list | None):
-        raise TypeError(f"expected a list, found {value!r}")
-    return value or []
