@@ -10,7 +10,7 @@
             - init
             - plan: {extra_args: [-var-file=$WORKSPACE.tfvars]}
 
-Here, a *project* is Atlantis's term: a module's directory, with the *workflow* that plans and applies it. For this one,
+An Atlantis project is a module's directory, with the workflow that plans and applies it. For this one,
 `read_projects` yields a `RootDeployment` (one way to apply a root module) with the workspace `prod` and the variable
 file `app/prod.tfvars`. Steps are parsed and never run, so the effect of `./fetch-secrets.sh` is unknown. The deployment
 therefore has a `question`: a problem that disables the generated unit until the user has reviewed it.
@@ -22,7 +22,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
-from nyl.units.terraform.layouts.atlantis_steps import _REPOSITORY_ROOT, _list, _mapping, _StepEffects
+from nyl.units.terraform.layouts.atlantis_steps import REPOSITORY_ROOT, StepEffects, checked_list, checked_mapping
 from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeployment, question
 from nyl.units.terraform.review import AdoptionProblem
 
@@ -40,8 +40,8 @@ def read_projects(
     `document` is the parsed `atlantis.yaml`. `files` has the repository's variable files and backend files, with the
     names that each sets: `{"app/prod.tfvars": {"region"}}`. Raises TypeError or ValueError for an unexpected structure.
     """
-    workflows = _mapping(_mapping(document).get("workflows"))
-    for project in map(_mapping, _list(_mapping(document).get("projects"))):
+    workflows = checked_mapping(checked_mapping(document).get("workflows"))
+    for project in map(checked_mapping, checked_list(checked_mapping(document).get("projects"))):
         pattern = posixpath.normpath(f"/{project.get('dir', '.')}").lstrip("/")  # `./app/` is `app`, and `.` is empty
         for directory in directories:
             # `fnmatchcase` lets `*` match a slash, so `envs/*` would otherwise match `envs/dev/app`.
@@ -52,8 +52,8 @@ def read_projects(
 
 def lists_all_projects(document: Any) -> bool:
     """Return whether Atlantis ignores the modules that the file does not list."""
-    mode = _mapping(_mapping(document).get("autodiscover")).get("mode")
-    return bool(_mapping(document).get("projects")) and mode != "enabled"
+    mode = checked_mapping(checked_mapping(document).get("autodiscover")).get("mode")
+    return bool(checked_mapping(document).get("projects")) and mode != "enabled"
 
 
 def _deployment(
@@ -70,15 +70,15 @@ def _deployment(
     shell_variables = {
         "WORKSPACE": project_workspace,
         "PROJECT_NAME": name,
-        "DIR": posixpath.join(_REPOSITORY_ROOT, directory),
+        "DIR": posixpath.join(REPOSITORY_ROOT, directory),
         "REPO_REL_DIR": directory or ".",
         "ATLANTIS_TERRAFORM_VERSION": version,
     }
-    effects = _StepEffects(directory, names_by_file, shell_variables)
+    effects = StepEffects(directory, names_by_file, shell_variables)
     workflow_name = project.get("workflow")
-    workflow = _mapping(workflows.get(workflow_name or "default"))
-    for stage, default_steps in (("plan", ["init", "plan"]), ("apply", [])):
-        for step in _list(_mapping(workflow.get(stage)).get("steps")) or default_steps:
+    workflow = checked_mapping(workflows.get(workflow_name or "default"))
+    for phase, default_steps in (("plan", ["init", "plan"]), ("apply", [])):
+        for step in checked_list(checked_mapping(workflow.get(phase)).get("steps")) or default_steps:
             effects.add_step(step)
     workspace = effects.selected_workspace or project_workspace
     spec = {
@@ -89,7 +89,7 @@ def _deployment(
         "env": {"values": effects.env} if effects.env else None,
     }
     # The units' dependencies are later derived from these two fields.
-    depends_on = tuple(map(str, _list(project.get("depends_on"))))
+    depends_on = tuple(map(str, checked_list(project.get("depends_on"))))
     order_group = int(project.get("execution_order_group") or 0)
     return RootDeployment(
         directory,
@@ -103,7 +103,7 @@ def _deployment(
 
 
 def _problems(
-    project: Mapping[str, Any], workflows: Mapping[str, Any], effects: "_StepEffects", version: str
+    project: Mapping[str, Any], workflows: Mapping[str, Any], effects: StepEffects, version: str
 ) -> Iterator[AdoptionProblem]:
     """Yield what the user should review. All problems except an inexact version disable the unit."""
     fix = "set the equivalent spec.varFiles, spec.variables, spec.backendFiles, spec.backend and spec.env"
@@ -111,7 +111,7 @@ def _problems(
     if workflow not in (None, "default", *workflows):
         yield question(f"Which arguments does the workflow {workflow} pass? It is defined on the Atlantis server.", fix)
     if effects.unknown:
-        steps = "; ".join(dict.fromkeys(effects.unknown)).replace(_REPOSITORY_ROOT, "")
+        steps = "; ".join(dict.fromkeys(effects.unknown)).replace(REPOSITORY_ROOT, "")
         yield question(f"What does the unit need in place of this part of the Atlantis workflow: {steps}?", fix)
     workspace = effects.selected_workspace or effects.shell_variables["WORKSPACE"]
     # With only `run: terraform plan`, nothing selects the project's workspace, so the state may be in `default`.

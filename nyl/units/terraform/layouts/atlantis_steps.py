@@ -1,4 +1,9 @@
-"""Find what an Atlantis workflow's steps pass to Terraform."""
+"""Find what the steps of an Atlantis workflow pass to Terraform, without running them.
+
+plan: {extra_args: [-var-file=prod.tfvars]}    adds the file to `StepEffects.var_files`
+run: terraform workspace select prod           sets `selected_workspace`
+run: ./fetch-secrets.sh                        is added to `unknown`, for the user to review
+"""
 
 import posixpath
 import re
@@ -12,7 +17,7 @@ from nyl.project.parsing.envelopes import has_template_tags
 _SHELL_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))")  # `${NAME}` or `$NAME`
 _ALLOWED_ENV_NAME = re.compile(r"(?!NYL_|TF_(?!VAR_))[A-Za-z_]\w*")  # no `NYL_*` or `TF_*`, except `TF_VAR_*`
 _TERRAFORM_PROGRAM = re.compile(r"(terraform|tofu)[\d.]*")  # such as `terraform1.5.7`
-_REPOSITORY_ROOT = "/\0"
+REPOSITORY_ROOT = "/\0"
 """Stands for the repository's unknown path on the Atlantis server, with which `$DIR` starts. No real path has a NUL."""
 
 # A unit does not have to reproduce these programs, Terraform subcommands, and options of `init` and `plan`.
@@ -32,7 +37,7 @@ _OPTIONS_WITH_VALUE = ("var", "var-file", "backend-config", "out", "lock-timeout
 
 
 @dataclass
-class _StepEffects:
+class StepEffects:
     """What a workflow's steps pass to Terraform. Call `add_step` for each step in order, and then read the fields."""
 
     directory: str
@@ -50,18 +55,18 @@ class _StepEffects:
 
     def add_step(self, step: Any) -> None:
         """Record a step, which is a name such as `init`, or a mapping such as `{run: ./fetch-secrets.sh}`."""
-        body_by_name = {step: None} if isinstance(step, str) else _mapping(step)
+        body_by_name = {step: None} if isinstance(step, str) else checked_mapping(step)
         for name, body in body_by_name.items():
             if name in ("init", "plan"):
                 # Atlantis joins the arguments and passes them to a shell.
-                extra_args = " ".join(map(str, _list(_mapping(body).get("extra_args"))))
+                extra_args = " ".join(map(str, checked_list(checked_mapping(body).get("extra_args"))))
                 self._add_script(f"terraform {name} {extra_args}")
                 if name == "plan":
                     self._add_built_in_plan()
             elif name == "run":
                 self._add_script(str(body.get("command") if isinstance(body, Mapping) else body))
             elif name == "env":
-                self._add_env_step(_mapping(body))
+                self._add_env_step(checked_mapping(body))
             elif name not in ("apply", "show", "policy_check"):
                 self.unknown.append(name)
 
@@ -134,8 +139,8 @@ class _StepEffects:
     def _add_file(self, argument: str, passed_files: list[str], assignments: dict[str, str]) -> None:
         """Record a variable file or backend file. It overrides the earlier files and `NAME=VALUE` assignments."""
         # In `app`, both `prod.tfvars` and `$DIR/prod.tfvars` become `app/prod.tfvars`.
-        absolute_path = posixpath.normpath(posixpath.join(_REPOSITORY_ROOT, self.directory, argument))
-        path = absolute_path.removeprefix(f"{_REPOSITORY_ROOT}/")
+        absolute_path = posixpath.normpath(posixpath.join(REPOSITORY_ROOT, self.directory, argument))
+        path = absolute_path.removeprefix(f"{REPOSITORY_ROOT}/")
         if path not in self.names_by_file:
             self.unknown.append(f"{argument}, which is not a readable file in the repository")
             return
@@ -176,19 +181,21 @@ def _operands(arguments: Sequence[str]) -> list[str]:
 def _is_literal_assignment(assignment: str) -> bool:
     """Return whether a unit can copy `NAME=VALUE` as a string: `region=eu`, but not `region=$REGION` or `ids=[1]`."""
     _, has_value, value = assignment.partition("=")
-    needs_shell = re.search(r"[$`\0]", assignment)  # A NUL comes from `$DIR`; see `_REPOSITORY_ROOT`.
+    needs_shell = re.search(r"[$`\0]", assignment)  # A NUL comes from `$DIR`; see `REPOSITORY_ROOT`.
     if not has_value or needs_shell or has_template_tags(assignment):
         return False
     return not value.startswith(("[", "{"))
 
 
-def _mapping(value: Any) -> Mapping[str, Any]:
+def checked_mapping(value: Any) -> Mapping[str, Any]:
+    """Return a YAML mapping, or {} for None. Raises TypeError for any other value."""
     if not isinstance(value, Mapping | None):
         raise TypeError(f"expected a mapping, found {value!r}")
     return value or {}
 
 
-def _list(value: Any) -> Sequence[Any]:
+def checked_list(value: Any) -> Sequence[Any]:
+    """Return a YAML list, or [] for None. Raises TypeError for any other value."""
     if not isinstance(value, list | None):
         raise TypeError(f"expected a list, found {value!r}")
     return value or []
