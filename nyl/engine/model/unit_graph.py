@@ -29,10 +29,10 @@ class UnitGraph(Struct, frozen=True):
     edges: tuple[Edge, ...]
 
 
-class Dependent(Struct, frozen=True):
+class Consumer(Struct, frozen=True):
     """A consumer that prevents the teardown of its producer, because it may still use it.
 
-    If an environment's state cannot be read, one Dependent without a `unit` stands for all of that environment's units.
+    If an environment's state cannot be read, one Consumer without a `unit` stands for all of that environment's units.
     """
 
     unit: str | None
@@ -62,7 +62,7 @@ class Dependent(Struct, frozen=True):
         return f"{self.environment}/{self.unit}" if self.environment else self.unit
 
 
-def are_local(consumers: Iterable[Dependent]) -> bool:
+def are_local(consumers: Iterable[Consumer]) -> bool:
     """Return whether all consumers of a unit are in its own environment."""
     return all(consumer.environment is None for consumer in consumers)
 

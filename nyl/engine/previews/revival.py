@@ -17,7 +17,7 @@ from collections.abc import Mapping, Set
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import for_teardown, start_record
 from nyl.engine.rules.claims import named_claims, script_claims, shared_resource
-from nyl.engine.rules.lifecycle import is_in_progress, is_permitted, mark_active, without_teardown
+from nyl.engine.rules.lifecycle import is_in_progress, is_requested_or_started, mark_active, without_teardown
 from nyl.engine.run.state_operations import DraftTransition
 from nyl.project.units import SCRIPT_KIND, RenderedUnit
 from nyl.state.model.documents import (
@@ -41,7 +41,6 @@ def revive(snapshot: StateSnapshot, declared: Set[str]) -> DraftTransition:
         if document.lifecycle is not LifecycleState.DELETING or document.deletion is None:
             continue
         has_teardown_started = is_in_progress(document)
-        is_requested_or_started = is_permitted(document)
         if name in declared and has_teardown_started:
             # The teardown has started but not finished, so the unit must run again.
             records = snapshot.observed.get(name)
@@ -51,7 +50,7 @@ def revive(snapshot: StateSnapshot, declared: Set[str]) -> DraftTransition:
         elif name in declared and document.deletion.reason is DeletionReason.DECOMMISSION:
             # A removal of the whole preview has not reached this unit.
             desired[name] = mark_active(document)
-        elif is_requested_or_started and _successor_of(document, declared):
+        elif is_requested_or_started(document) and _successor_of(document, declared):
             # This teardown would delete what the successor creates. Case 3 requests it again after the deployment.
             desired[name] = without_teardown(document)
     return DraftTransition(desired=desired, observed=observed)
@@ -109,8 +108,7 @@ def request_claim_teardowns(snapshot: StateSnapshot, names: Set[str], request: T
     desired = dict[str, DesiredUnit]()
     for name in snapshot.desired.keys() & names:
         document = for_teardown(snapshot.desired[name], snapshot.observed.get(name))
-        is_requested_or_started = is_permitted(document)
-        if not is_requested_or_started:
+        if not is_requested_or_started(document):
             desired[name] = replace(document, lifecycle=LifecycleState.DELETING, deletion=deletion)
     return DraftTransition(desired=desired)
 

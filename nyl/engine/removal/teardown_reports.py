@@ -45,7 +45,7 @@ from nyl.engine.rules.declarations import RecordedKinds, spared_since
 from nyl.engine.rules.exec_repairs import effective_policy, repair_of
 from nyl.engine.rules.holds import HeldDeclaration, held_detail, with_pending
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_permitted, is_tombstone
+from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_requested_or_started, is_tombstone
 from nyl.engine.rules.teardown import (
     READY_OR_UNAPPROVED,
     TeardownDecision,
@@ -181,7 +181,7 @@ class Deletions(Struct, frozen=True, dict=True):
         document = self.ledger.desired_of(name)
         if document is None or document.lifecycle is not LifecycleState.DELETING:
             return False
-        if not is_permitted(document):  # neither requested nor started
+        if not is_requested_or_started(document):
             return False
         return self.settlement.owned.get(name) == (document.unit.api_version, document.unit.kind)
 
@@ -502,7 +502,7 @@ def _required_options(decision: TeardownDecision, document: DesiredUnit, observe
     # No option overrides a newer commit that may still need the unit.
     if decision.cause is Cause.NEWER_COMMIT:
         return ""
-    allow = [] if is_permitted(document) else ["--allow-teardown"]
+    allow = [] if is_requested_or_started(document) else ["--allow-teardown"]
     overrides = _overriding_options(decision, document)
     approve = _approve_options(document, observed)
     options = " and ".join([*allow, *overrides, *approve])

@@ -35,7 +35,7 @@ from nyl.engine.prepare.states import States, stored_artifact
 from nyl.engine.resolution.producers import ProducerReceipt, Unavailable, UpstreamOutcome, recorded_producer_receipt
 from nyl.engine.rules.attestations import upstream_runs
 from nyl.engine.rules.former_units import former_units
-from nyl.engine.rules.lifecycle import abandon_command, is_in_progress, is_permitted
+from nyl.engine.rules.lifecycle import abandon_command, is_in_progress, is_requested_or_started
 from nyl.git.history import search_history
 from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import Environment
@@ -256,7 +256,7 @@ class ForeignProducers(Struct, dict=True):
     def _with_fix_if_leaving(self, producer: Unavailable, address: UnitAddress, document: DesiredUnit) -> Unavailable:
         """Add a fix if the producer was removed or is to be torn down, because waiting for it does not help then."""
         has_left = self._has_left(document)
-        if has_left or is_permitted(document):  # its teardown was requested or has started
+        if has_left or is_requested_or_started(document):
             fix = _fix_for_leaving_producer(address, document, has_left=has_left)
             return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
         return producer
@@ -356,7 +356,7 @@ def _removed(address: UnitAddress, environment: str) -> Unavailable:
 def _fix_for_leaving_producer(address: UnitAddress, document: DesiredUnit, *, has_left: bool) -> str:
     """Return the fix for a producer that is torn down, or that was removed before its last execution succeeded."""
     unit = document.unit
-    is_teardown_only_requested = is_permitted(document) and not is_in_progress(document)
+    is_teardown_only_requested = is_requested_or_started(document) and not is_in_progress(document)
     if is_teardown_only_requested:
         return Sentence("withdraw the request for its teardown with ", abandon_command(unit))
     if has_left:

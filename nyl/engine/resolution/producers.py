@@ -31,7 +31,7 @@ from nyl.engine.rules.attestation_advice import describe_unmet, preview_retest, 
 from nyl.engine.rules.attestation_status import document_reports, may_verify
 from nyl.engine.rules.attestations import Dependencies
 from nyl.engine.rules.decision import Decision, DecisionStatus
-from nyl.engine.rules.lifecycle import is_permitted, without_teardown_condition
+from nyl.engine.rules.lifecycle import is_requested_or_started, without_teardown_condition
 from nyl.project.units import UnitAddress
 from nyl.state.model.attestations import Attestations, declared_names, document_for, receipt_subject
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Provenance, Receipt
@@ -161,7 +161,7 @@ def recorded_producer_receipt(
         return _without_receipt(address)
     if desired.lifecycle is not LifecycleState.HELD:
         # A consumer must not start to use resources that are about to be destroyed.
-        if is_permitted(desired):  # Its teardown was requested or has started.
+        if is_requested_or_started(desired):
             return Unavailable(f"{address} is being deleted")
         # A failed or uncertain execution may have changed the resources that the receipt describes. The condition of a
         # teardown is ignored, because earlier nyl releases recorded one even if the teardown had not started.

@@ -19,7 +19,7 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.execution_key import defines_field
-from nyl.engine.rules.lifecycle import is_permitted, is_tombstone
+from nyl.engine.rules.lifecycle import is_requested_or_started, is_tombstone
 from nyl.project.units import DeletionPolicy, is_forward_only
 from nyl.state.model.documents import Data, DeletionIntent, DeletionReason, DesiredUnit, LifecycleState, UnitIdentity
 from nyl.units.driver import Capability, Driver, RecoveryPolicy, TearsDown
@@ -175,7 +175,7 @@ def can_change_policy(document: DesiredUnit) -> bool:
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None
     has_incarnation = document.unit.uid is not None
-    is_final = is_permanent_tombstone or not has_incarnation or is_permitted(document)
+    is_final = is_permanent_tombstone or not has_incarnation or is_requested_or_started(document)
     return not is_final
 
 

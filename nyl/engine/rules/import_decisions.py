@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from nyl.engine.rules.dead_run_entries import DeadRunEntry
 from nyl.engine.rules.decision import is_uncertain
-from nyl.engine.rules.lifecycle import is_permitted
+from nyl.engine.rules.lifecycle import is_requested_or_started
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import ConditionState, DesiredUnit, ObservedUnit, Work
 from nyl.state.model.snapshot import RunRef
@@ -137,7 +137,7 @@ def runs_needed(runs: Mapping[str, RunRef], observed: Mapping[str, ObservedUnit 
 
 
 def _is_unpermitted_deletion(document: DesiredUnit | None) -> bool:
-    return document is not None and document.deletion is not None and not is_permitted(document)
+    return document is not None and document.deletion is not None and not is_requested_or_started(document)
 
 
 def _resolves_uncertainty(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:

@@ -110,7 +110,7 @@ def _decide_active(
 def _decide_deleting(document: DesiredUnit, *, is_same_kind: bool) -> LifecycleTransition:
     deletion = document.deletion
     source_can_cancel = deletion is None or deletion.reason in _CAUSED_BY_SOURCE
-    if is_same_kind and source_can_cancel and not is_permitted(document):
+    if is_same_kind and source_can_cancel and not is_requested_or_started(document):
         return LifecycleTransition(LifecycleChange.RETURNED, mark_active(document))
     return LifecycleTransition(LifecycleChange.KEPT, document)
 
@@ -151,7 +151,7 @@ def is_partly_removed(document: DesiredUnit, observed: ObservedUnit | None) -> b
     return continues_later or condition.category == FailureCategory.EXECUTION
 
 
-def is_permitted(document: DesiredUnit) -> bool:
+def is_requested_or_started(document: DesiredUnit) -> bool:
     """Return whether a teardown was started or requested, and so no longer needs --allow-teardown."""
     return is_in_progress(document) or (document.deletion is not None and document.deletion.requested is not None)
 
@@ -163,7 +163,7 @@ def with_successor(transition: LifecycleTransition, successor: str | None) -> Li
     `store`, so --allow-teardown skips it. The name is stored, because later runs cannot detect that `store` was new.
     """
     document = transition.document
-    if document is None or document.lifecycle is not LifecycleState.DELETING or is_permitted(document):
+    if document is None or document.lifecycle is not LifecycleState.DELETING or is_requested_or_started(document):
         return transition
     if document.deletion is None or document.deletion.successor == successor:
         return transition
@@ -173,7 +173,7 @@ def with_successor(transition: LifecycleTransition, successor: str | None) -> Li
 
 def successor_of(document: DesiredUnit) -> str | None:
     """Return the recorded successor, unless the teardown was requested or has started anyway."""
-    return document.deletion.successor if document.deletion and not is_permitted(document) else None
+    return document.deletion.successor if document.deletion and not is_requested_or_started(document) else None
 
 
 def mark_in_progress(document: DesiredUnit) -> DesiredUnit:

@@ -10,7 +10,7 @@ from nyl.core.diagnostics import Problems
 from nyl.core.sentences import Sentence, command
 from nyl.engine.rules.dead_run_entries import inherited_entries
 from nyl.engine.rules.declarations import spared_since
-from nyl.engine.rules.lifecycle import abandon_command, is_permitted
+from nyl.engine.rules.lifecycle import abandon_command, is_requested_or_started
 from nyl.project.templating.units import move_error
 from nyl.project.units import RenderedUnit, moved_from
 from nyl.state.model.documents import ConditionState, DesiredUnit, LifecycleState, ObservedUnit
@@ -173,7 +173,7 @@ def _conflict(unit: RenderedUnit, previous: DesiredUnit, *, occupied: bool) -> t
         command("state forget", old.environment, unit=old.name),
         ", which keeps its resources",
     )
-    if is_permitted(previous):
+    if is_requested_or_started(previous):
         finish = command("teardown", old.environment, unit=old.name)
         return (
             f"the teardown of {old.name} has been requested or started",

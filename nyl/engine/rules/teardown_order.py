@@ -9,16 +9,16 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 
 from nyl.engine.model.unit_graph import cycle_of, dependents_of, reachable
 
-Needs = Mapping[str, frozenset[str]]
+ProducersByUnit = Mapping[str, frozenset[str]]
 """Unit -> the units of its environment that it depends on."""
 
 
-def teardown_order(needs: Needs) -> tuple[str, ...]:
+def teardown_order(producers: ProducersByUnit) -> tuple[str, ...]:
     """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
-    consumers = dependents_of(needs)
-    remaining = set(needs)
+    consumers = dependents_of(producers)
+    remaining = set(producers)
     order = list[str]()
-    candidates = set(needs)
+    candidates = set(producers)
     while remaining:
         unused = sorted(name for name in candidates & remaining if not consumers[name])
         if not unused:
@@ -26,9 +26,9 @@ def teardown_order(needs: Needs) -> tuple[str, ...]:
         order += unused
         remaining.difference_update(unused)
         # Only the producers of these units can have become unused.
-        candidates = {producer for name in unused for producer in needs[name]}
+        candidates = {producer for name in unused for producer in producers[name]}
         for name in unused:
-            for producer in needs[name]:
+            for producer in producers[name]:
                 consumers[producer].remove(name)
     return tuple(order)
 
@@ -36,17 +36,17 @@ def teardown_order(needs: Needs) -> tuple[str, ...]:
 class LeavingGraph:
     """Tracks which leaving units wait for which while their deletions complete."""
 
-    def __init__(self, needs: Needs, leaving: Set[str]) -> None:
+    def __init__(self, producers: ProducersByUnit, leaving: Set[str]) -> None:
         self.leaving = set(leaving)
-        self.consumers = dependents_of(needs)
-        # `waits_for` uses `needs` only to find cycles. If there are none, an empty mapping saves that search.
-        self._cyclic_needs = needs if cycle_of(needs) else {}
+        self.consumers = dependents_of(producers)
+        # `waits_for` uses `producers` only to find cycles. If there are none, an empty mapping saves that search.
+        self._cyclic_producers = producers if cycle_of(producers) else {}
         self._awaited: dict[str, set[str]] = {}  # unit -> the consumers that it waits for
         self._waiters: dict[str, set[str]] = {}  # the inverse
 
     def wait(self, unit: str) -> frozenset[str]:
         """Record and return the leaving units that `unit` waits for."""
-        consumers = waits_for(unit, self._cyclic_needs, self.consumers, self.leaving)
+        consumers = waits_for(unit, self._cyclic_producers, self.consumers, self.leaving)
         self._awaited[unit] = set(consumers)
         for consumer in consumers:
             self._waiters.setdefault(consumer, set()).add(unit)
@@ -64,11 +64,13 @@ class LeavingGraph:
         return [waiter for waiter in waiters if not self._awaited[waiter]]
 
 
-def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leaving: Set[str]) -> frozenset[str]:
+def waits_for(
+    unit: str, producers: ProducersByUnit, consumers: Mapping[str, Set[str]], leaving: Set[str]
+) -> frozenset[str]:
     """Return the leaving units that depend on `unit`, directly or through remaining units.
 
-    `consumers` is the inverse of `needs`. Changed dependencies can leave cycles in the records; units in a cycle do not
-    wait for each other.
+    `consumers` is the inverse of `producers`. Changed dependencies can leave cycles in the records; units in a cycle
+    do not wait for each other.
     """
     found = set[str]()
     seen = {unit}
@@ -81,11 +83,11 @@ def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leavin
         queue += unseen - leaving
     if not found:
         return frozenset()
-    return frozenset(found - reachable(unit, lambda name: needs.get(name, ())))
+    return frozenset(found - reachable(unit, lambda name: producers.get(name, ())))
 
 
 def protecting_units(
-    needs: Mapping[str, Set[str]],
+    producers: Mapping[str, Set[str]],
     order: Iterable[str],
     keeping: Set[str],
     torn_down: Set[str],
@@ -101,21 +103,21 @@ def protecting_units(
     """
     protects: dict[str, tuple[str, ...]] = {}
     for unit in order:
-        producers = sorted(name for name in needs[unit] if name in torn_down or name in protects)
-        producers += (foreign or {}).get(unit, ())
-        if unit in keeping and producers:
-            protects[unit] = tuple(producers)
+        protected = sorted(name for name in producers[unit] if name in torn_down or name in protects)
+        protected += (foreign or {}).get(unit, ())
+        if unit in keeping and protected:
+            protects[unit] = tuple(protected)
     return protects
 
 
-def needed_producers(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:
+def needed_producers(producers: ProducersByUnit, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:
     """Map each direct or indirect producer to the units that protect it.
 
     `protects` maps each protecting unit to its direct producers, so `{"db": ("net",)}` becomes `{"net": ("db",)}`.
     """
     needed_by: dict[str, tuple[str, ...]] = {}
-    for unit, producers in sorted(protects.items()):
-        used = {each for producer in producers for each in reachable(producer, lambda name: needs.get(name, ()))}
+    for unit, direct in sorted(protects.items()):
+        used = {each for producer in direct for each in reachable(producer, lambda name: producers.get(name, ()))}
         for name in used:
             needed_by[name] = (*needed_by.get(name, ()), unit)
     return needed_by

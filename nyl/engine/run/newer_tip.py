@@ -56,7 +56,7 @@ from nyl.engine.rules.approvals import is_stricter
 from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import Kind, is_permitted
+from nyl.engine.rules.lifecycle import Kind, is_requested_or_started
 from nyl.engine.rules.reverted_lines import Changes, reverted_lines
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs, recorded_values
 from nyl.project.units import DeletionPolicy, RenderedUnit, UnitAddress
@@ -112,7 +112,7 @@ def _pending_deletions(lifecycle: LifecycleWork, ledger: Ledger, only: frozenset
     deletions = {}
     for name, document in lifecycle.outside(ledger).items():
         # A held unit stays, and a teardown that was started or requested no longer depends on the source commit.
-        if ledger.is_held(name) or is_permitted(document):
+        if ledger.is_held(name) or is_requested_or_started(document):
             continue
         deletions[name] = document
     return deletions

@@ -10,7 +10,7 @@ from nyl.engine.rules.lifecycle import (
     LifecycleTransition,
     decide_lifecycle,
     is_partly_removed,
-    is_permitted,
+    is_requested_or_started,
     is_tombstone,
     successor_of,
     with_successor,
@@ -108,7 +108,7 @@ def test_a_deletion_records_its_reason_and_the_fate_of_the_resources(
     [(OMITTED, False), (KIND_CHANGED, False), (STARTED, True), (REQUESTED, True), (REPLACED, True), (ACTIVE, False)],
 )
 def test_only_a_started_or_requested_teardown_needs_no_permission(document: DesiredUnit, *, permitted: bool) -> None:
-    assert is_permitted(document) is permitted
+    assert is_requested_or_started(document) is permitted
 
 
 @table(
