@@ -114,7 +114,7 @@ def deepen_behind(remote: RefStore, commits: Collection[str], depth: int, fallba
     """Fetch behind boundary commits, or the `fallback` refs if the remote rejects IDs. Return whether any arrived."""
     if remote.request_commits(commits, request_depth(commits, depth)) is CommitFetch.REJECTED and fallback:
         remote.fetch_depth(FULL_DEPTH, *fallback)
-    return not boundary(remote.repository).issuperset(commits)
+    return not boundary(remote.repository).issuperset(commits)  # A commit leaves the boundary when its parents arrive.
 
 
 def request_depth(commits: Collection[str], depth: int) -> int:

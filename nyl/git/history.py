@@ -75,7 +75,8 @@ def search_history(
     """Check whether `commit` is reachable from `tips`, or return None if their history is unavailable.
 
     A history's *frontier* has its commits with a parent that is still unknown. A shallow clone fetches in rounds behind
-    the frontiers of both the tips and `commit`. A negative search can then stop where the two histories meet.
+    the frontiers of both the tips and `commit`. If `commit` is on another branch, the search can then stop where that
+    branch forked, because the ancestors of `commit` cannot descend from it.
 
     `refs` are fetched if the remote rejects commit IDs. Raises NYL-REMOTE-UNAVAILABLE.
     """
@@ -120,7 +121,7 @@ def search_history(
         if outcome is CommitFetch.REJECTED and refs:
             remote.fetch_depth(FULL_DEPTH, *refs)
 
-        # 4. Let the next round detect a lack of progress, unless this one has postponed part of the tips' frontier.
+        # 4. If the whole frontier was requested and is the same in the next round, the remote cannot supply more.
         requested_whole_frontier = wanted >= tip_frontier.keys()
         last_requested_frontier = tip_frontier if requested_whole_frontier else {}
 
@@ -207,7 +208,8 @@ def _commits_to_request(tip_frontier: Mapping[str, int], commit_frontier: Mappin
     all commits, so a wrong timestamp never changes a result.
     """
     since = 0
-    if commit_frontier and ROUND_DEPTHS[0] < depth < FULL_DEPTH:
+    is_first_or_full_round = depth <= ROUND_DEPTHS[0] or depth >= FULL_DEPTH
+    if commit_frontier and not is_first_or_full_round:
         commit_side_reached = min(commit_frontier.values())
         tip_side_reached = min(tip_frontier.values())
         since = max(commit_side_reached, tip_side_reached)
@@ -215,13 +217,13 @@ def _commits_to_request(tip_frontier: Mapping[str, int], commit_frontier: Mappin
 
 
 def _is_local_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
-    known = tuple(dict.fromkeys(tips))
-    if commit in known:
+    distinct_tips = tuple(dict.fromkeys(tips))
+    if commit in distinct_tips:
         return True
-    oid = repository.resolve(commit) if known else None
+    oid = repository.resolve(commit) if distinct_tips else None
     # List the tips' history down to the commit's parents (`^@`). The reverse query, `git rev-list COMMIT --not TIPS`,
     # would stop early if commit times are out of order.
-    return oid is not None and oid in rev_list(repository, known, [f"{oid}^@"])
+    return oid is not None and oid in rev_list(repository, distinct_tips, [f"{oid}^@"])
 
 
 def _peel_tags(repository: Repository, tips: Collection[str]) -> list[str]:

@@ -7,8 +7,9 @@
 
 For a long-lived process, such as `git cat-file --batch`, call `Gateway.start` and later `stop`.
 
-Git is normally started with `Popen`. GitPython is slow to import, so it is used only for nyl's cached copies of
-repositories other than the project's, through `Gateway.with_gitpython` and `gitpython_commands`.
+Git is normally started with `Popen`, because GitPython is slow to import. The code for nyl's cached copies of other
+repositories calls GitPython's API, as in `git.fetch("origin")`. `gitpython_commands` and `Gateway.with_gitpython` give
+those calls the same timeouts and cleanup.
 """
 
 import os

@@ -60,7 +60,7 @@ FETCH_OPTIONS = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-
 _DEPTH_ERRORS = ("does not support shallow", "no matching remote head")
 """Git's errors after which a fetch is repeated without `--depth`."""
 _ALIAS = "nyl-remote"
-"""The remote that nyl passes to Git in place of a configured one such as `origin`. See `_alias_settings`."""
+"""The remote that nyl passes to Git in place of a configured one such as `origin`. It has no remote-tracking refs."""
 _CONNECTION_SETTINGS = frozenset({"url", "pushurl", "proxy", "proxyauthmethod", "receivepack", "uploadpack", "vcs"})
 _DATE_HEADER = re.compile(r"<= Recv header: date: (.+)", re.IGNORECASE)
 _PEELED = "^{}"
@@ -75,8 +75,8 @@ class Remote:
     """
 
     def __init__(self, repository: Repository, url_or_name: str, timeout: float = DEFAULT_TIMEOUT) -> None:
-        is_name = not (":" in url_or_name or url_or_name.startswith(("/", ".")))
-        configured_url = repository.remote_url(url_or_name) if is_name else None
+        is_url_or_path = ":" in url_or_name or url_or_name.startswith(("/", "."))
+        configured_url = None if is_url_or_path else repository.remote_url(url_or_name)
         self._repository = repository
         self._timeout = timeout
         self._settings: tuple[tuple[str, str], ...] = ()
@@ -164,7 +164,7 @@ class Remote:
             options = self._depth_options(depth) if can_limit_depth else ()
             old_boundary = boundary(self._repository)
             refs = self._fetch_into(namespace, patterns, options)
-            # The depth applies to the `complete` refs too. If one now points to the boundary, it lacks history.
+            # Git applies the depth to the `complete` refs too. One whose commit joined the boundary lacks history.
             added_to_boundary = boundary(self._repository) - old_boundary
             truncated = added_to_boundary.intersection(matching(refs, complete).values())
             if truncated:
@@ -262,7 +262,7 @@ class Remote:
         command = ("fetch", *FETCH_OPTIONS, f"--depth={depth}", "--stdin")
         with_files = replace(
             self._network_command((*command, "--", _ALIAS), "fetch commits from"),
-            settings=self._settings or ((f"remote.{_ALIAS}.url", self._url),),
+            settings=self._settings or ((f"remote.{_ALIAS}.url", self._url),),  # defines the alias for a plain URL too
             stdin="\n".join(oids).encode(),
             cwd=repository.root or repository.git_dir,
         )
@@ -279,7 +279,8 @@ class Remote:
 
     def _fetch_by_id_command(self, namespace: str, oids: Collection[str], depth: int | None) -> NetworkCommand:
         command = ["fetch", *FETCH_OPTIONS, *self._depth_options(depth), "--stdin", "--", self._address]
-        refspecs = [f"+{oid}:{namespace}/{COMMITS}{oid}" for oid in oids] if len(oids) <= _MAX_COMMIT_REFS else oids
+        creates_refs = len(oids) <= _MAX_COMMIT_REFS
+        refspecs = [f"+{oid}:{namespace}/{COMMITS}{oid}" for oid in oids] if creates_refs else oids
         return replace(self._network_command(command, "fetch from"), stdin="\n".join(refspecs).encode())
 
     def _request(self, repository: Repository, fetch: NetworkCommand) -> tuple[CommitFetch, GitResult]:
@@ -373,7 +374,8 @@ def _alias_settings(repository: Repository, name: str) -> tuple[tuple[str, str],
         if not setting.name.startswith(prefix) or variable not in _CONNECTION_SETTINGS:
             continue
         # Use only the first URL, because state has a single location.
-        if variable not in settings or not variable.endswith("url"):
+        is_further_url = variable.endswith("url") and variable in settings
+        if not is_further_url:
             settings[variable] = setting.value
     return tuple((f"remote.{_ALIAS}.{variable}", value) for variable, value in settings.items())
 

@@ -101,7 +101,7 @@ def is_snapshot_ref(revision: str | None) -> bool:
 
 def base_or_commit(repository: Repository, commit: str) -> str:
     """Return the base if `commit` is a snapshot, and otherwise `commit` itself. Does not fetch."""
-    if repository.would_fetch_history(commit):
+    if repository.would_fetch_history(commit):  # In a partial clone, reading a missing commit makes Git fetch it.
         return commit
     return base_of(repository.git("cat-file", "commit", commit).stdout) or commit
 

@@ -24,13 +24,7 @@ from nyl.core.yaml import io as yamlio
 from nyl.state.admin.commit_checks import CheckedHistory, check_history
 from nyl.state.admin.relations import LocatedDocument, relation_problems
 from nyl.state.model.commit_message import READ_DESIRED, READ_OBSERVED
-from nyl.state.model.documents import (
-    DesiredUnit,
-    EnvironmentRecord,
-    Observation,
-    ObservedUnit,
-    StateRecord,
-)
+from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, Observation, ObservedUnit, StateRecord
 from nyl.state.model.paths import DESIRED_ROLES, OBSERVED_ROLES, FileRole, RunRefKind, StateFile
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage import codec
@@ -94,7 +88,7 @@ def check(access: StateAccess) -> CheckResult:
 
 
 def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
-    """Fetch the refs with the state's history. Return all tips, and the desired and observed commits.
+    """Fetch the refs with the state's history. Return the fetch, and the desired and observed commits.
 
     `state_commits` fails if the two state refs disagree. A fetch can see half of a push, so retry once.
     """
@@ -189,7 +183,7 @@ def _unreadable_refs(access: StateAccess, fetched: RefTips) -> Iterator[NylError
 
 def _check_histories(access: StateAccess, desired: str, observed: str) -> Iterator[CheckedHistory]:
     yield check_history(access, access.refs.desired, desired, READ_DESIRED)
-    if not access.refs.shared:
+    if not access.refs.shared:  # Otherwise, one branch has both the desired and the observed documents.
         yield check_history(access, access.refs.observed, observed, READ_OBSERVED)
 
 

@@ -76,7 +76,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
                 raise operation_cancelled(access.refs.environment, request.operation)
             published = _push_under_lease(access, session)
         finally:
-            # Unlike `release`, this ignores its own failure, which would hide the result of the push.
+            # Release the lease, but ignore a failure to do so, which would hide the result of the push.
             session.abandon()
     if not published.has_diverged:
         _delete_local_refs(access, work.tips)
@@ -133,18 +133,18 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
     Those are each unimported run's run ref and its signals ref, which has the holds that were sent to it. They also
     include all evidence refs, which keep an imported run's checkpoints while an uncertain unit may need them.
     """
-    tips = work.tips
-    refs = tips.refs
+    local = work.tips
+    refs = local.refs
     refs_to_publish = {
         *map(refs.run, work.runs),
         *map(refs.signals, work.runs),
-        *map(refs.evidence, tips.of_runs(RunRefKind.EVIDENCE)),
+        *map(refs.evidence, local.of_runs(RunRefKind.EVIDENCE)),
     }
-    updates = [RefUpdate(ref, commit, None) for ref, commit in tips.commits.items() if ref in refs_to_publish]
+    updates = [RefUpdate(ref, commit, None) for ref, commit in local.commits.items() if ref in refs_to_publish]
     # A LANDED lease means that its run wrote the transition commit, but died before it cleaned up. `retired` lists the
     # imported runs whose run refs it would have turned into evidence refs, so publish those refs as evidence.
     if work.lease and work.lease.state is LeaseState.LANDED:
-        run_tips = tips.of_runs(RunRefKind.RUNS)
+        run_tips = local.of_runs(RunRefKind.RUNS)
         updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in work.lease.retired if run in run_tips]
     return updates
 

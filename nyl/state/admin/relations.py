@@ -10,19 +10,9 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.state.model.attestations import ENVIRONMENT_SCOPE, Attestations
-from nyl.state.model.documents import (
-    DesiredUnit,
-    LifecycleState,
-    Observation,
-    ObservationType,
-    ObservedUnit,
-    Work,
-)
+from nyl.state.model.documents import DesiredUnit, LifecycleState, Observation, ObservationType, ObservedUnit, Work
 from nyl.state.model.promotions import PromotionRecord
-from nyl.state.storage.codec import (
-    Origin,
-    corrupt,
-)
+from nyl.state.storage.codec import Origin, corrupt
 
 
 class LocatedDocument(Struct, frozen=True):

@@ -45,8 +45,8 @@ def break_lease(
     """Mark the lease as broken and return it, or return None if the environment is not held.
 
     Takes two round trips. `check` receives the fetched refs, and can reject the break by raising. Raises
-    NYL-LEASE-UNBREAKABLE if the lease is already broken, or if its holder is not `run`. Without `run`, only the first
-    holder that is found is broken.
+    NYL-LEASE-UNBREAKABLE if the lease is already broken, or if its holder is not `run`, which defaults to the holder in
+    the first fetch.
     """
     refs = access.refs
     fetched = access.fetch_tips()
@@ -103,9 +103,9 @@ def _lease_to_break(refs: StateRefs, lease: Lease | None, runs: Mapping[str, Run
     )
 
 
-def _mark_broken(holder: Lease, stored: Lease | None, new_break: Break) -> Lease:
-    """Return the holder's lease marked as broken. It keeps other runs' breaks from `stored`, the fetched lease."""
-    earlier = tuple(previous for previous in breaks_of(stored) if previous.run != new_break.run)
+def _mark_broken(holder: Lease, fetched_lease: Lease | None, new_break: Break) -> Lease:
+    """Return the holder's lease marked as broken. It keeps the unrecorded breaks of other runs."""
+    earlier = tuple(previous for previous in breaks_of(fetched_lease) if previous.run != new_break.run)
     return replace(successor(holder, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
 
 
@@ -155,6 +155,7 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     if not result.accepted:
         # A run that is alive after all may have moved its ref. Leave the run refs as they are.
         result = access.push([lease_deletion], "release")
+        # Check with a fetch, because the push may have succeeded without a response.
         if not result.accepted and access.fetch_tips().lease == grant.position.lease_commit:
             withdraw_quietly(access, committer, grant.position, grant.runs)
             raise push_refused(access.refs, result, access.remote.description)

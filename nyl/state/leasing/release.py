@@ -51,7 +51,7 @@ class LeaseRelease:
         self.has_committed = False
         """Whether the transition commit was pushed. From then on the lease blocks no other run."""
         self.imported_refs = Consumed()
-        """The refs of imported runs, to delete together with this run's."""
+        """The refs of the dead runs that this run has imported, to delete together with its own."""
         self.committed_holds: Mapping[str, Hold] = {}
         """The holds that the run knew when it pushed the transition commit."""
         self.is_released = False
@@ -59,7 +59,7 @@ class LeaseRelease:
     def release_and_delete_refs(self, handover: Handover | None = None) -> Released:
         """Release the lease, and delete the run and signals refs. If new holds have arrived, change nothing.
 
-        A command with several environments passes `handover`, so that the same push takes the next one's lease.
+        If the command continues with another environment, `handover` adds that environment's lease to the same push.
         """
         known_holds = dict(self._own_refs.holds)
         ended = self._release(self._own_refs.position, keep_run_ref=False, keep_signals=False, handover=handover)
@@ -68,12 +68,14 @@ class LeaseRelease:
     def release_keeping_late_holds(self) -> Released:
         """Release the lease and delete the run ref. Keep the signals ref for holds that the transition lacks."""
         unrecorded_holds = _new_holds(self.committed_holds, self._own_refs.holds)
+        # If a hold prevents this, the refs can stay: after the transition commit, the lease blocks no other run.
         self._release(self._own_refs.position, keep_run_ref=False, keep_signals=bool(unrecorded_holds))
         return Released()
 
     def release_for_import(self) -> Released:
         """Release the lease, but keep the run ref, marked finished, and any holds for the next run to import."""
         finished = self._own_refs.write_finished_run()
+        # This always releases or raises, because a new hold only makes it keep the signals ref.
         self._release(finished, keep_run_ref=True, keep_signals=bool(self._own_refs.holds))
         return Released()
 
@@ -99,8 +101,8 @@ class LeaseRelease:
         known_holds = dict(own_refs.holds)
         sent_lease_commits = set[str | None]()
         for _ in range(_RELEASE_ATTEMPTS):
-            # Usually None, which deletes the lease. If this run started after `nyl lease break` and has not recorded
-            # that in the state, it is a commit that restores the broken lease, so that the next run records it.
+            # None deletes the lease. But if this run took over after `nyl lease break` and has not recorded that in the
+            # state, the release restores the broken lease, so that the next run records it.
             new_lease_commit = lease_after(self._access, own_refs.committer, own_refs.position, self._grant.runs)
             sent_lease_commits.add(new_lease_commit)
             updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals)
@@ -111,10 +113,10 @@ class LeaseRelease:
             fetched = self._access.fetch_tips()
             if self._shows_release(fetched, new_run_commit, sent_lease_commits):
                 return True
-            have_refs_moved = own_refs.catch_up(fetched)
+            have_refs_moved = own_refs.catch_up(fetched)  # also adds new holds to `own_refs.holds`
             would_delete_new_holds = own_refs.holds != known_holds and not keep_signals
             if would_delete_new_holds:
-                if new_run_commit is None:
+                if new_run_commit is None:  # The run ref is to be deleted.
                     return False
                 keep_signals = True  # The run that imports the run ref records the holds too.
             unexplained_failures = 0 if have_refs_moved else unexplained_failures + 1

@@ -1,8 +1,8 @@
 """Detect that a state branch was rewritten or deleted, and choose the error whose fix is safe.
 
 Suppose that someone force-pushes the observed branch back by one commit. That drops recorded results, so their units
-would run again. `SeenRefs` therefore remembers the last *tips*, or commits, that this clone has seen on the desired and
-observed branches. It stores each in a private *marker* ref, which also keeps its objects reachable:
+would run again. `SeenRefs` therefore *remembers* the tips of the desired and observed branches that this clone last
+fetched or pushed. It stores each in a private *marker* ref, which also keeps its objects reachable:
 
     refs/nyl-seen/ENVIRONMENT/REMOTE_HASH/REF_HASH
 
@@ -14,10 +14,12 @@ Call `check` after a fetch, and `remember` after a push. If a branch lacks its r
     was reset, and has newer runs                 history_forked      lists the lost runs, and accepts the new history
     was reset, and has no newer runs              diverged            restores the lost commits with a force push
 
-A clone may have seen a shared branch only for another environment, or with `git fetch`. The *known* tips therefore also
-consider other environments' markers and Git's remote-tracking refs. They reveal a deleted branch.
+A clone without markers trusts the tips that it fetches, but may still have proof that a deleted branch existed:
 
-A clone without markers trusts the tips that it fetches. A preview has none, because its branches are deleted with it.
+    remembered_tips      this environment's markers
+    newest_known_tips    also other environments' markers for the same branch, and the refs that `git fetch` wrote
+
+A preview has no markers, because its branches are deleted with it.
 """
 
 import hashlib
@@ -83,15 +85,15 @@ class SeenRefs:
     def compare(self, fetched: Mapping[str, str]) -> dict[str, str]:
         """Like `check`, but return the new tips without remembering them."""
         remembered = self.remembered_tips()
-        lost = {ref: seen for ref, seen in remembered.items() if self._is_lost(seen, fetched.get(ref))}
-        if lost:
-            raise self._loss_error(lost, fetched)
+        dropped = {ref: old for ref, old in remembered.items() if self._was_dropped(old, fetched.get(ref))}
+        if dropped:
+            raise self._divergence_error(dropped, fetched)
         return {ref: fetched[ref] for ref in self._refs.state if ref in fetched and fetched[ref] != remembered.get(ref)}
 
-    def _is_lost(self, seen: str, tip: str | None) -> bool:
-        if tip is not None and self.contains(tip, seen):
+    def _was_dropped(self, old: str, new: str | None) -> bool:
+        if new is not None and self.contains(new, old):
             return False
-        return self._has_state(seen)
+        return self._has_state(old)
 
     def contains(self, commit: str, ancestor: str) -> bool:
         """Check whether `ancestor` is in the history of `commit`, deepening a shallow clone if needed."""
@@ -120,55 +122,56 @@ class SeenRefs:
             self._remembered_by_ref[ref] = self._objects.resolve(self._markers[ref])
         return self._remembered_by_ref.get(ref)
 
-    # Choosing the error for a lost commit
+    # Choosing the error. `old` is a branch's remembered tip, and `new` is its fetched tip.
 
-    def _loss_error(self, lost: Mapping[str, str], fetched: Mapping[str, str]) -> NylError:
-        """Apply the module's table. `lost` has the remembered tips that `fetched` lacks."""
+    def _divergence_error(self, dropped: Mapping[str, str], fetched: Mapping[str, str]) -> NylError:
+        """Apply the module's table. `dropped` has the remembered tips that are no longer on their branches."""
         refs = self._refs
         remote = self._remote
-        rewritten = [ref for ref in lost if ref in fetched]
+        rewritten = [ref for ref in dropped if ref in fetched]
         if not rewritten:
-            return branches_deleted(refs, remote, fetched, lost)
+            return branches_deleted(refs, remote, fetched, dropped)
         if self._repository.is_shallow:
             remote.fetch_depth(FULL_DEPTH, *refs.state)
         # The history may have been rewritten to remove a secret, as with `git filter-repo`. Restoring it would publish
         # the secret again, so the error only explains how to accept the new one.
-        if all(ref in fetched and self._is_copy_or_squash(seen, fetched[ref]) for ref, seen in lost.items()):
-            return history_replaced(refs, remote, lost)
+        if all(ref in fetched and self._is_copy_or_squash(old, fetched[ref]) for ref, old in dropped.items()):
+            return history_replaced(refs, remote, dropped)
         # Restoring the old tip would erase the runs that were recorded since the reset.
-        if any(self._runs_since(lost[ref], fetched[ref]) for ref in rewritten):
-            return history_forked(refs, remote, lost, fetched)
+        if any(self._runs_since(dropped[ref], fetched[ref]) for ref in rewritten):
+            return history_forked(refs, remote, dropped, fetched)
         ref = rewritten[0]
-        return diverged(refs, remote, ref, lost[ref], fetched[ref], restore_commands(remote, lost, fetched))
+        return diverged(refs, remote, ref, dropped[ref], fetched[ref], restore_commands(remote, dropped, fetched))
 
-    def _is_copy_or_squash(self, seen: str, tip: str) -> bool:
-        """Check whether a rewrite lost no result: `tip` has a copy of the last run seen, or a squashed history."""
-        last_run_seen = self._runs_in("--max-count=1", seen)
-        is_copy = bool(last_run_seen & self._runs_since(seen, tip))
-        return is_copy or self._is_squashed(seen, tip)
+    def _is_copy_or_squash(self, old: str, new: str) -> bool:
+        """Check whether a rewrite kept all results."""
+        # `git filter-repo` changes commit IDs but keeps the messages, so a new commit names the run that wrote `old`.
+        run_of_old = self._runs_in("--max-count=1", old)
+        is_copy = bool(run_of_old & self._runs_since(old, new))
+        return is_copy or self._is_squashed(old, new)
 
-    def _is_squashed(self, seen: str, tip: str) -> bool:
-        """Check whether a person has given the branch a new first commit since `seen`."""
+    def _is_squashed(self, old: str, new: str) -> bool:
+        """Check whether a person has replaced the branch's history with a new first commit since `old`."""
         repository = self._repository
-        log = repository.checked("log", "--first-parent", "--max-parents=0", "--format=%H %ct %B", tip, "--")
+        log = repository.checked("log", "--first-parent", "--max-parents=0", "--format=%H %ct %B", new, "--")
         root, root_time, message = log.decode(errors="replace").split(" ", 2)
         # The first commit from `nyl state init` has this trailer, and a commit that a person squashed does not.
         was_written_by_nyl = OPERATION in parse_transition(message, with_summary=False).trailers
-        if was_written_by_nyl or is_ancestor(repository, root, [seen]):
+        if was_written_by_nyl or is_ancestor(repository, root, [old]):  # A root that `old` also has is not new.
             return False
         if not repository.is_shallow:
             return True
-        # A shallow clone lacks the ancestors of `seen`, so only the dates show whether the squash came before it.
-        return int(root_time) >= int(repository.checked("log", "-1", "--format=%ct", seen))
+        # A shallow clone lacks the ancestors of `old`, so only the dates show whether the squash came before it.
+        return int(root_time) >= int(repository.checked("log", "-1", "--format=%ct", old))
 
-    def _runs_since(self, seen: str, tip: str) -> set[str]:
-        """Return the runs whose commits would be lost if the branch were moved from `tip` to `seen`."""
-        runs = self._runs_in(tip, f"^{seen}")
+    def _runs_since(self, old: str, new: str) -> set[str]:
+        """Return the runs that have a commit in the history of `new`, but not in that of `old`."""
+        runs = self._runs_in(new, f"^{old}")
         if not self._repository.is_shallow:
             return runs
-        # In a shallow clone, `^seen` fails to exclude the older runs. Drop them by their IDs, which sort by time.
-        last_seen = max(self._runs_in("--max-count=1", seen), default="")
-        return {run for run in runs if run >= last_seen}
+        # In a shallow clone, `^old` fails to exclude the older runs. Drop them by their IDs, which sort by time.
+        run_of_old = max(self._runs_in("--max-count=1", old), default="")
+        return {run for run in runs if run >= run_of_old}
 
     def _runs_in(self, *revisions: str) -> set[str]:
         """Return the IDs of the runs that the messages in `git log REVISIONS` name. `nyl state init` is left out."""
@@ -198,21 +201,21 @@ class SeenRefs:
     # Known tips
 
     def lost_tips(self, fetched: Mapping[str, str]) -> dict[str, str]:
-        """Find the deleted refs. Return the known tip of each ref that `fetched` lacks, if it contains the state."""
+        """Return the newest known tip of each branch that the remote no longer has, if that tip has the state."""
         absent = [ref for ref in self._refs.state if ref not in fetched]
         known = self.newest_known_tips() if absent else {}
         return {ref: known[ref] for ref in absent if ref in known and self._has_state(known[ref])}
 
     def new_refs(self) -> tuple[str, ...]:
         """Return the state refs that are new to this clone: they have neither a known tip nor a local ref."""
-        unseen = [
+        unmarked = [
             ref for ref in self._refs.state if self._remembered_tip(ref) is None and self._objects.resolve(ref) is None
         ]
-        known = self.newest_known_tips() if unseen else {}
-        return tuple(ref for ref in unseen if ref not in known)
+        known = self.newest_known_tips() if unmarked else {}
+        return tuple(ref for ref in unmarked if ref not in known)
 
     def newest_known_tips(self) -> dict[str, str]:
-        """Return the newest of the known tips, without contacting the remote."""
+        """Return the remembered tips, or their descendants from another marker or `git fetch`. Does not fetch."""
         tips = self.remembered_tips()
         for candidate in (*self._tips_of_other_environments(), self._tracking_tips()):
             if candidate != tips and self._descends_from(candidate, tips):
