@@ -8,8 +8,9 @@ With the secret `alice`:
 | `public_plan` | A plan's addresses, paths, attributes and outputs | `db["***"]` |
 | `public_drift` | The description of a Terraform unit's drift | `db["***"] has changed` |
 
-nyl compares masked plans, in which deleting `db["alice"]` could equal deleting `db["bob"]`. A change or an attribute
-that is ambiguous after masking therefore records the plan's digest, and equals only one from the same plan.
+nyl compares two masked plans to check that they have the same changes. If `bob` is a secret too, deleting `db["alice"]`
+and deleting `db["bob"]` look the same. Such a change or attribute therefore records the plan's digest, so that it
+equals only one from the same plan.
 
 The functions convert a driver's values, as in `bool(change.routine)`, because a driver may return any type.
 """
@@ -54,7 +55,7 @@ _OUTCOMES = (
     *(Succeeded, Failed, Uncertain, AwaitingApproval, Planned, Removed, Waiting),
     *(Verified, NotApplied, Unknown, NativeCommand),
 )
-_DATA_FIELDS = frozenset(
+_EXACT_FIELDS = frozenset(
     {"outputs", "artifacts", "attestations", "progress"}  # Stored, and rejected if they contain a secret.
     | {"argv", "variables", "cwd", "keeps", "document", "state_version"}  # Never shown.
 )
@@ -66,7 +67,7 @@ _SAFE_FIELDS = frozenset({"digest", "category", "resources", "values", "sections
 def masked(outcome: _Outcome, masker: Masker) -> _Outcome:
     """Return a copy of an outcome with its secrets masked.
 
-    Every field is masked unless it is in `_DATA_FIELDS` or `_SAFE_FIELDS`, so that a new field is safe by default.
+    Every field is masked unless it is in `_EXACT_FIELDS` or `_SAFE_FIELDS`, so that a new field is safe by default.
     If a driver has subclassed an outcome, the copy has nyl's own class, because the subclass could expose secrets.
     """
     outcome_type: Any = next((base for base in _OUTCOMES if isinstance(outcome, base)), None)
@@ -79,7 +80,7 @@ def masked(outcome: _Outcome, masker: Masker) -> _Outcome:
             values[field.name] = "the driver reported no reason"
         elif field.type is bool:
             values[field.name] = bool(value)
-        elif field.name not in _DATA_FIELDS | _SAFE_FIELDS:
+        elif field.name not in _EXACT_FIELDS | _SAFE_FIELDS:
             is_text = field.type in (str, str | None) and value is not None
             values[field.name] = _mask_texts(writable(value) if is_text else value, masker)
     return cast(_Outcome, outcome_type(**values))

@@ -14,9 +14,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
-from nyl.project.resources import (
-    EnvironmentGroup,
-)
+from nyl.project.resources import EnvironmentGroup
 
 _VALUES = "values"
 _Origins = dict[str, EnvironmentGroup]

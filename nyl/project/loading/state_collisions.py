@@ -14,9 +14,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
-from nyl.project.resources import (
-    Environment,
-)
+from nyl.project.resources import Environment
 
 _COORDINATION_REFS = ("lease", "runs", "signals", "evidence")
 """The refs and ref directories that coordinate an environment's runs, as in `refs/nyl/dev/lease`."""
@@ -97,7 +95,7 @@ def _check_state_paths(environments: Iterable[Environment], problems: Problems) 
 
 
 def _state_occupies(outer: str, inner: str) -> bool:
-    """Return whether the state at the path `outer` occupies the path `inner`."""
+    """Return whether the state in `outer` uses `inner`, as `dev` uses `dev` and `dev/desired`, but not `dev/eu`."""
     outer_parts, inner_parts = ([part for part in path.split("/") if part] for path in (outer, inner))
     rest = inner_parts[len(outer_parts) :]
     return inner_parts[: len(outer_parts)] == outer_parts and (not rest or rest[0] in _STATE_ENTRIES)

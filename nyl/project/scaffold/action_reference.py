@@ -16,6 +16,7 @@ from nyl.git.config import comparable_url
 from nyl.project.scaffold.generated_files import WORKFLOWS, pins
 
 _ACTION_REFERENCE = re.compile(r"\w[\w-]*(/(?!\.+[/@])[\w.-]+)+@\w[\w./+-]*", re.ASCII)
+"""Matches `acme/nyl@v1` and `acme/tools/nyl@main`, but not a path segment such as `..`."""
 _REPOSITORY = r"(?:www\.)?github\.com/(?P<repository>[^/]+/[^/]+)"
 _CLONE = re.compile(_REPOSITORY + r"@(?P<ref>[0-9a-f]+)")  # github.com/acme/nyl@1a2b3c
 _ARCHIVE = re.compile(_REPOSITORY + r"/archive/(?:refs/(?:tags|heads)/)?(?P<ref>.+)\.(?:zip|tar\.gz)")

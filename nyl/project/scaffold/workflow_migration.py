@@ -62,7 +62,7 @@ def carry_over(files: Mapping[str, bytes], config: bytes) -> tuple[bytes, tuple[
     for key, value in settings.items():
         line = f"{key} = {json.dumps(value, ensure_ascii=False)}"
         try:
-            load_config(f"[github]\n{line}".encode())
+            load_config(f"[github]\n{line}".encode())  # Raises if nyl.toml does not accept the value.
             lines.append(line)
         except NylError:
             lost.append(line)
@@ -111,8 +111,8 @@ def _settings(workflows: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
         elif distinct:
             lost.append(f"{key}: {', '.join(distinct)}")
     settings["separate_plans"] = plan_environments not in (None, [""])
-    passed, lost_variables = _secrets_and_variables(workflows)
-    settings |= passed
+    env_settings, lost_variables = _secrets_and_variables(workflows)
+    settings |= env_settings
     default_values = {
         "stages": list(defaults.stages),
         "runner": "ubuntu-latest",
@@ -133,16 +133,16 @@ def _secrets_and_variables(workflows: Mapping[str, Any]) -> tuple[dict[str, list
                 if _SECRET_OR_VARIABLE.search(str(value)) or not is_generated:
                     # Normalize the spaces, so that equal expressions count as one value.
                     values[name].add(_SECRET_OR_VARIABLE.sub(r"${{ \1.\2 }}", str(value)))
-    passed: dict[str, list[str]] = {"secrets": [], "variables": []}
+    settings: dict[str, list[str]] = {"secrets": [], "variables": []}
     lost = []
     for name, (value, *others) in values.items():
         if not others and (match := _SECRET_OR_VARIABLE.fullmatch(value)):
             context, github_name = match.groups()
             entry = name if name.upper() == github_name.upper() else f"{name}={github_name}"
-            passed["secrets" if context == "secrets" else "variables"].append(entry)
+            settings["secrets" if context == "secrets" else "variables"].append(entry)
         else:
             lost.append(f"env {name}: " + ("differs between jobs" if others else "not a secret or variable of GitHub"))
-    return passed, lost
+    return settings, lost
 
 
 def _runs_nyl_or_setup(step: Any) -> bool:

@@ -60,7 +60,11 @@ class Printed(Struct, frozen=True):
 
 
 class Printer:
-    """Rewrites the templates of a Jinja environment, and records the values that they print."""
+    """Rewrites the templates of a Jinja environment, and records the values that they print.
+
+    `instrument` inserts three filters: `_print` on each `{{ ... }}`, `_capture` on those in a macro, and `_convert` on
+    the operands of `~` or `join`. The last two note the parts that `_print` attaches. Call `start` for each template.
+    """
 
     def __init__(self, environment: LimitedEnvironment, rules: ScalarRules) -> None:
         self.printed: list[Printed] = []
@@ -87,11 +91,11 @@ class Printer:
         # Captured text can pass through filters, such as `b64encode`, so it cannot contain placeholders.
         captured = {id(output) for block in tree.find_all(_CAPTURING) for output in block.find_all(nodes.Output)}
         for output in list(tree.find_all(nodes.Output)):
-            name = _CAPTURE if id(output) in captured else _PRINT
+            filter_name = _CAPTURE if id(output) in captured else _PRINT
             for index, node in enumerate(output.nodes):
                 if not isinstance(node, nodes.TemplateData):
                     literals = tuple(operand.value for operand in _operands(node) if isinstance(operand, nodes.Const))
-                    output.nodes[index] = _apply_filter(node, name, int(_origin(node, origins)), literals)
+                    output.nodes[index] = _apply_filter(node, filter_name, int(_origin(node, origins)), literals)
 
     @pass_context  # prevents evaluation at compile time
     def _print(self, _: Any, value: Any, expression_origin: int, literals: tuple[Any, ...]) -> str:
@@ -126,6 +130,7 @@ class Printer:
         return text
 
     def _parts_in(self, text: str) -> tuple[Any, ...]:
+        """Return the recently converted values whose text occurs in `text`, such as None for `vNone`."""
         return tuple(value for written, value in self._recent_parts if written in text)
 
     def _print_yaml(self, printed: Printed, literals: tuple[Any, ...]) -> str:
@@ -227,7 +232,7 @@ def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrig
 def _operands(node: nodes.Node) -> Iterator[nodes.Node]:
     """Yield the nodes that contribute to an expression's text, which excludes conditions and subscripts."""
     yield node
-    for child in node.iter_child_nodes(exclude=("test", "arg")):
+    for child in node.iter_child_nodes(exclude=("test", "arg")):  # `b` in `a if b`, and in `a[b]`
         yield from _operands(child)
 
 

@@ -12,6 +12,8 @@
 | Block | The same in a block after `|` or `>` | Several lines | The lines, indented like the block |
 
 `to_yaml` and `native` return a `YamlText`, which has the original data in `value`. *Flow* style is inside `[]` or `{}`.
+A value's `origin` tells whether YAML syntax in it is probably accidental (DATA, as in `{{ x }}`), probably intended
+(COMPUTED, as in `{{ x | join(', ') }}`), or already escaped (YAML, as in `{{ x | tojson }}`).
 """
 
 import re
@@ -113,13 +115,13 @@ class Insertion:
         # The template has done its own escaping, or the scalar is invalid. Leave the text as it is.
         if any("\n" in value.text for value in values):
             self._warn("newlines inside quotes become spaces")
-        elif source.startswith('"') and any(re.search(r"\\\w", value.text.replace("\\\\", "")) for value in values):
+        elif source.startswith('"') and any(_has_escape_sequence(value.text) for value in values):
             self._warn("backslashes inside double quotes are read as escape sequences")
         return text
 
     def _block(self, span: Span, source: str, values: list[Printed]) -> str:
         # A line with less indentation than the block would end it, so inserted lines are indented to match.
-        margin = min(re.findall(r"\n( *)[^ \n]", source), default="")
+        margin = min(re.findall(r"\n( *)[^ \n]", source), default="")  # of the least indented line that has text
 
         def indented(match: re.Match[str]) -> str:
             value = self._printed[int(match[1])]
@@ -135,11 +137,12 @@ class Insertion:
         text = PLACEHOLDERS.sub(indented, source)
         if all(value.origin is TextOrigin.DATA for value in values):
             # Parse the block as a list item in the column of its key, to compare what YAML reads with the values.
-            dash = " " * span.parent + "- "
+            dash = " " * span.parent + "- "  # `parent` is that column
             actual = _parse_scalar(f"{dash}{text}\n") or ""
             intended = self._fill(_parse_scalar(f"{dash}{source}\n") or "")
             # Trailing newlines are compared only under a header that strips them, such as `|-`.
-            ignored = "" if "-" in source[:3] else "\n"
+            strips_newlines = "-" in source[:3]
+            ignored = "" if strips_newlines else "\n"
             if actual.rstrip(ignored) != intended.rstrip(ignored) and any(value.text for value in values):
                 self._warn("the block scalar changes the whitespace of an inserted string")
         return text
@@ -195,7 +198,10 @@ class Insertion:
         return text
 
     def _check_parts(self, source: str, *, may_be_yaml: bool) -> None:
-        """Report the `Printed.parts` in a scalar. `may_be_yaml` means that the text may be parsed as a structure."""
+        """Report the *parts* of a scalar: values that became text unescaped or as Python prints them, such as `None`.
+
+        `may_be_yaml` means that the text may be parsed as a structure, so that `['a']` can still become a list.
+        """
         # `| native` can be suggested only if the expression fills the quotes, as in `'{{ x }}'`.
         is_whole_value = source[0] in "'\"" and PLACEHOLDERS.fullmatch(source[1:-1])
         native_fix = "use `| native` to keep the value's type, or `| tojson` for JSON text" if is_whole_value else None
@@ -233,6 +239,11 @@ class Insertion:
 
     def _warn(self, reason: str) -> None:
         self.problems.append(ValueProblem(self._line, reason, _QUOTE_FIX))
+
+
+def _has_escape_sequence(text: str) -> bool:
+    r"""Return True for `C:\new`, but not for `C:\\new`."""
+    return re.search(r"\\\w", text.replace("\\\\", "")) is not None
 
 
 def _may_be_structure(text: str, span: Span, prefix: str, *, has_data: bool) -> bool:

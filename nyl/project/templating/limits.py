@@ -103,7 +103,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         self._charge_inputs(arguments)
         # The sandbox wraps `str.format`, which hides the string that the method is bound to.
         method = getattr(obj, "__wrapped__", obj)
-        subject = getattr(method, "__self__", None)
+        subject = getattr(method, "__self__", None)  # the `text` of `text.replace(...)`
         if isinstance(subject, str | bytes | int):
             if method.__name__ == "join":
                 # Estimating the size would consume an iterator before `join` reads it.

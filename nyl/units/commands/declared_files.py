@@ -17,11 +17,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.units.commands.named_files import named_directory, tracked_file
 from nyl.units.commands.script_text import command_paths
-from nyl.units.commands.steps import (
-    arguments,
-    is_partial,
-    teardown_step,
-)
+from nyl.units.commands.steps import arguments, is_partial, teardown_step
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs, literal_glob
 from nyl.units.source_tree import submodule_of
 
@@ -58,7 +54,8 @@ def _command_warnings(spec: Mapping[str, Any], source: DeclaredSource, directory
     skips_directories = reads_no_files or "fingerprint" in spec
     words = frozenset[str]() if skips_directories else command_paths(argv, "")
     words_with_slash = (word for word in words if "/" in word)
-    unlisted |= _unlisted_directories(words_with_slash, source, directory) - {source.directory}
+    project_directory = source.directory
+    unlisted |= _unlisted_directories(words_with_slash, source, directory) - {project_directory}
     if unlisted:
         yield _unlisted_warning(source, "The command uses", sorted(unlisted))
     elif "files" not in spec:

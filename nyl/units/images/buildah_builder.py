@@ -61,7 +61,7 @@ class Buildah:
         return image
 
     def _existing_digest(self, job: ImageBuildJob, image_ids: list[str]) -> str | None:
-        """Return the digest `job.known` if this build reproduced that image, so that no push is needed."""
+        """Return the digest of the image pushed earlier (`job.known`) if this build reproduced it, to skip the push."""
         existing = job.registry.manifest(job.known) if job.known else None
         if existing is None:
             return None

@@ -99,8 +99,8 @@ class Builder(Protocol):
 def _declared_arguments(dockerfile: Path) -> set[str]:
     """Return the names in a Dockerfile's `ARG` instructions."""
     text = dockerfile.read_text(encoding="utf-8-sig", errors="replace")
-    without_comments = re.sub(r"(?m)^[ \t]*(#.*)?\n", "", text)
-    instructions = re.sub(r"\\[ \t]*\n", "", without_comments)
+    without_comments = re.sub(r"(?m)^[ \t]*(#.*)?\n", "", text)  # and without blank lines
+    instructions = re.sub(r"\\[ \t]*\n", "", without_comments)  # joins the lines that end with a backslash
     declarations = re.findall(r"(?im)^[ \t]*ARG[ \t](.*)", instructions)
     return {word.partition("=")[0] for declaration in declarations for word in declaration.split()}
 

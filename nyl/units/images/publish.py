@@ -8,7 +8,8 @@
 | The same, but an operator passed `--reapply` | Builds without the cache |
 | No such image | Builds |
 
-It then sets the image's tags, and returns its artifact. `verify_image` checks later that the image still exists.
+It then sets `spec.tags` and a *digest tag*, `nyl-sha256-<digest>`, which protects the image from garbage collection.
+It returns the image's artifact. `verify_image` checks later that the image still exists.
 """
 
 import platform
@@ -117,7 +118,7 @@ def _publish(
 ) -> Outcome:
     registry = access.registry
     tag = key_tag(context.execution_key)
-    is_forced = _is_rebuild_forced(context.receipt, tag, is_intact=stored.from_receipt in stored.intact)
+    is_forced = _is_rebuild_forced(context.receipt, tag, is_still_stored=stored.from_receipt in stored.intact)
     reused = None if is_forced else _reusable_image(stored, spec, registry)
     if reused:
         pushed: PushedImage | Failed | Uncertain = PushedImage(reused.digest, versions={})
@@ -138,7 +139,7 @@ def _publish(
 
 def _reusable_image(stored: StoredImages, spec: ImageSpec, registry: Registry) -> ImageManifest | None:
     """Prefer the environment's own image, so that a rollback deploys the digest that it ran before."""
-    for image in (stored.by_key_tag, stored.by_shared_key_tag):
+    for image in (stored.by_key_tag, stored.by_shared_key_tag):  # Another environment may have built the second.
         if image and image in stored.intact and _matches_platform(image, spec, registry):
             return image
     return None
@@ -187,15 +188,15 @@ def _build(
     return pushed
 
 
-def _is_rebuild_forced(receipt: ReceiptFacts, own_key_tag: str, *, is_intact: bool) -> bool:
+def _is_rebuild_forced(receipt: ReceiptFacts, own_key_tag: str, *, is_still_stored: bool) -> bool:
     """Return whether an operator requested a new build with `--reapply`.
 
-    nyl sets `receipt.drifted` both for `--reapply` and to repair drift, which here is a deleted image. `is_intact`
-    tells them apart: if the registry still has the receipt's image, there is nothing to repair.
+    nyl sets `receipt.drifted` both for `--reapply` and to repair drift, which here is a deleted image. The registry
+    tells them apart: if the receipt's image `is_still_stored`, there is nothing to repair.
     """
     if not receipt_digests(receipt):
         return receipt.drifted  # The receipt has no image, so this cannot be a repair.
-    if not is_intact:
+    if not is_still_stored:
         return False  # A repair may reuse another stored image.
     # The retry of a failed --reapply does not set `drifted`. The receipt then already has this key tag.
     return receipt.drifted or own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())

@@ -2,6 +2,8 @@
 
 With `context: {path: app}` and `*.log` in `app/.dockerignore`, `stage` copies `app` without its logs. The copy has
 exactly the files in the execution key and the directories that are not ignored. Its modes do not depend on the umask.
+
+The parameter `context` is the unit's `ExecutionContext`. Docker's directory is always called the *build context*.
 """
 
 import os
@@ -32,6 +34,7 @@ class Staged(Struct, frozen=True):
     context: Path
     """The main build context."""
     contexts: dict[str, Path]
+    """The additional build contexts, by name."""
     dockerfile: Path
     """Stored separately with empty ignore files, so that the builder excludes no further files."""
 

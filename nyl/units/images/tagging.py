@@ -139,7 +139,13 @@ def set_nyl_tags(
     *,
     is_reused: bool,
 ) -> None:
-    """Set the digest tags, and then the two key tags. A first build already got its key tag from the push."""
+    """Set the digest tags, and then the two key tags.
+
+    Before the execution, the tag    Key tag                                Shared key tag
+    pointed to this image            stays                                  stays
+    pointed to another image         moves                                  moves only after a build
+    did not exist                    is created, unless a build pushed it   is created
+    """
     _set_digest_tags(manifest, registry)
     for image in stored.intact:
         if image != manifest:
@@ -246,24 +252,24 @@ def _needs_update(
 ) -> bool:
     """Return whether a tag does not point to the image yet. Raises TagConflict if it may not be moved."""
     current = registry.manifest(tag)
-    target = current.digest if current else None
-    action = tag_action(manifest.digest, target, own_digests, move=spec.move_tags)
-    if action is TagAction.REFUSE and target and not _was_moved_by_nyl(tag, target, receipt, registry):
+    current_digest = current.digest if current else None
+    action = tag_action(manifest.digest, current_digest, own_digests, move=spec.move_tags)
+    if action is TagAction.REFUSE and current_digest and not _was_moved_by_nyl(tag, current_digest, receipt, registry):
         raise TagConflict(
-            f"tag {tag} of {spec.repository} was not moved to {manifest.digest} because it points to {target}, "
+            f"tag {tag} of {spec.repository} was not moved to {manifest.digest} because it points to {current_digest}, "
             "which is not this unit's image; change `spec.tags`, delete the tag, or set `spec.moveTags: true`"
         )
     return action is not TagAction.KEEP
 
 
-def _was_moved_by_nyl(tag: str, target: str, receipt: ReceiptFacts, registry: Registry) -> bool:
-    """Return whether the unit has set `tag` before, and nyl built the image `target` that the tag points to now.
+def _was_moved_by_nyl(tag: str, current_digest: str, receipt: ReceiptFacts, registry: Registry) -> bool:
+    """Return whether the unit has set `tag` before, and nyl built the image that the tag points to now.
 
     For example, `dev` sets `latest`, and `prod` then moves it to its own image. `dev` may move it again.
     """
     if tag not in recorded_tags(receipt.artifacts.get(ARTIFACT, {}), registry.repository.name):
         return False
-    return registry.manifest(digest_tag(target)) is not None
+    return registry.manifest(digest_tag(current_digest)) is not None
 
 
 def _set_spec_tag(tag: str, manifest: ImageManifest, unit: ResolvedUnit, registry: Registry, stop: StopRequest) -> None:

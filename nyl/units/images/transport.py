@@ -7,6 +7,9 @@ A request passes through these methods:
     _send                 follows redirects
     _send_with_retries    retries after HTTP 408, 429 and 5xx
     _send_once            selects the proxy and TLS options; urllib3 retries failed connections (`_RECONNECTS`)
+
+A registry is *insecure* if it is on loopback, or if the builder's configuration marks it so. nyl first tries HTTPS
+without verifying its certificate. If that connection fails, this and all later requests use plain HTTP.
 """
 
 import json
@@ -89,7 +92,7 @@ class Transport:
         # A failed TLS handshake is the normal response of an insecure registry, so it is not retried.
         # urllib3 counts TLS errors as `other`.
         retries = _RECONNECTS.new(other=0) if self._is_insecure else _RECONNECTS
-        # The bundle in `verify` has certifi's authorities, those in `certs.d`, and SSL_CERT_FILE (see `_write_bundle`).
+        # `ca_bundle` combines certifi's authorities, those in the builder's `certs.d`, and SSL_CERT_FILE.
         # As in the builders, the system's authorities are trusted too, unless SSL_CERT_FILE is set.
         adapter = SystemTrustAdapter(retries, always_trusts_system=not variables.get("SSL_CERT_FILE"))
         for scheme in ("http://", "https://"):
