@@ -70,7 +70,8 @@ def command(
     from nyl.cli.kubernetes.discover import discovery_text, with_applications
     from nyl.cli.shared.output import Form, emit
     from nyl.core.text import NAME_RULE, is_name
-    from nyl.engine.commands.discover import DiscoverRequest, discover
+    from nyl.engine.commands.discover import discover
+    from nyl.engine.commands.discover_proposal import DiscoverRequest
     from nyl.engine.trees.discover import ApplicationsRequest
 
     if target is not None and not is_name(target):

@@ -105,7 +105,9 @@ def _fail(error: BaseException, words: list[str]) -> int:
     from nyl.cli.signals import ignore_signals
 
     ignore_signals()
-    from nyl.cli.shared.output import Form, diagnose, emit, operation_name, report_kind, wants_json
+    from nyl.cli.shared.diagnosis import diagnose
+    from nyl.cli.shared.output import Form, emit
+    from nyl.cli.shared.raw_arguments import operation_name, report_kind, wants_json
     from nyl.engine.model.results import Report
 
     report = Report(report_kind(words), diagnostics=diagnose(error, words), operation=operation_name(words))
@@ -119,7 +121,7 @@ def _report_files(words: list[str]) -> "list[Target]":
     import click
 
     from nyl.cli.shared.options import target_value
-    from nyl.cli.shared.output import named_reports, operation_name
+    from nyl.cli.shared.raw_arguments import named_reports, operation_name
 
     targets = []
     for text in named_reports(words):

@@ -182,7 +182,8 @@ def move_command(
     units' new labels for --unit. After a whole state has moved, runs from older revisions stop with an error.
     """
     from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.move_state import move_state, move_units, rename_environment
+    from nyl.engine.commands.move_state import move_state, rename_environment
+    from nyl.engine.commands.move_units import move_units
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("state-move", environment, author, wait_lease)

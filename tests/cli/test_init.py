@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
-from nyl.cli.init import _text
+from nyl.cli.init_output import _text
 from nyl.project.config import load_config
 from nyl.project.scaffold.action_reference import action_from_direct_url
 from nyl.project.scaffold.github_workflows import PlacedWorkflows

@@ -10,7 +10,7 @@ import jsonschema
 import pytest
 
 from nyl.cli.root import root
-from nyl.cli.shared.output import diagnose
+from nyl.cli.shared.diagnosis import diagnose
 from nyl.core.codes import Code
 from nyl.engine.model.results import ReportKind
 from nyl.report.schema_files import report_schema

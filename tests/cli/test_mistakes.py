@@ -7,7 +7,7 @@ import click
 import pytest
 
 from nyl.cli.root import root
-from nyl.cli.shared.output import diagnose
+from nyl.cli.shared.diagnosis import diagnose
 from nyl.core.diagnostics import NylError
 from nyl.core.schemas import Validator
 from nyl.core.sentences import CommandLine, parts_of

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from nyl.cli.shared.output import LOCAL_COMMANDS
+from nyl.cli.shared.local_commands import LOCAL_COMMANDS
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,7 @@ from pathlib import PurePosixPath
 from nyl.action.github_run import open_workspace
 from nyl.action.inputs import ActionInputs
 from nyl.action.session import api_client
-from nyl.cli.shared.output import diagnose
+from nyl.cli.shared.diagnosis import diagnose
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Severity
 from nyl.core.exits import Exit

@@ -25,8 +25,10 @@ from msgspec import Struct, field
 
 from nyl.action.github_run import approver_lookup, on_trusted_checkout, reporting_approvers
 from nyl.cli.lazy import is_verbose
+from nyl.cli.shared.diagnosis import diagnose
+from nyl.cli.shared.local_commands import local_diagnostics, local_report
 from nyl.cli.shared.options import works_locally
-from nyl.cli.shared.output import Form, check_targets, diagnose, emit, local_diagnostics, local_report
+from nyl.cli.shared.output import Form, check_targets, emit
 from nyl.cli.signals import cancelling_signals
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit

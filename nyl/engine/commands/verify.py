@@ -28,23 +28,25 @@ from nyl.core.process.cancellation import Job
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands.verify_reports import (
-    NOT_DEPLOYED,
     DriftedUnit,
+    failed_check_warnings,
+    unconfirmed_drift_warning,
+    verify_drift_warning,
+    verify_failed,
+    verify_withheld,
+    with_pause,
+)
+from nyl.engine.commands.verify_results import (
+    NOT_DEPLOYED,
     ReceiptVerification,
     changed_attestations,
     changed_observations,
     discard_outdated_results,
-    failed_check_warnings,
     to_observations,
     unconfirmed_drift,
-    unconfirmed_drift_warning,
-    verify_drift_warning,
-    verify_failed,
     verify_headline,
     verify_summary,
-    verify_withheld,
     why_unverified,
-    with_pause,
     with_recorded_health_checks,
 )
 from nyl.engine.execution.executor import UnitExecutor, open_executor

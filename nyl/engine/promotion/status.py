@@ -23,7 +23,9 @@ from nyl.engine.model.results import EnvironmentReport, PendingPromotion, Promot
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.environment_lookup import declared_environment
 from nyl.engine.prepare.states import States
-from nyl.engine.promotion.decision import PromoteRequest, Search, is_applied, read_states, rejection_notice
+from nyl.engine.promotion.decision import read_states
+from nyl.engine.promotion.refusals import rejection_notice
+from nyl.engine.promotion.search import PromoteRequest, Search, is_applied
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledState, unsettled_reason
 from nyl.engine.promotion.values import lacking_values

@@ -5,7 +5,7 @@ import click
 import pytest
 
 from nyl.cli.shared.options import SingleOption, duration_value, labels_value, selection
-from nyl.cli.shared.output import operation_name, report_kind, wants_json
+from nyl.cli.shared.raw_arguments import operation_name, report_kind, wants_json
 from nyl.core.exits import Exit
 from nyl.engine.model.requests import Selection
 from nyl.engine.model.results import ReportKind

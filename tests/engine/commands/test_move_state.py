@@ -5,7 +5,8 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.engine.commands.hold import hold
-from nyl.engine.commands.move_state import move_state, move_units
+from nyl.engine.commands.move_state import move_state
+from nyl.engine.commands.move_units import move_units
 from nyl.engine.prepare.states import States
 from nyl.engine.run.state_operations import StateOperation
 from tests.engine.projects import initialised, reconciled, refusal, workspace

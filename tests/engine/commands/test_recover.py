@@ -6,7 +6,7 @@ import pytest
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.recover import accept, retry
+from nyl.engine.commands.recovery_changes import accept, retry
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.evidence import evidence_of
 from nyl.state.model.coordination import Checkpoint

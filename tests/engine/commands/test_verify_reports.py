@@ -5,15 +5,13 @@ from typing import Any
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.commands.verify_reports import (
-    DriftedUnit,
+from nyl.engine.commands.verify_reports import DriftedUnit, failed_check_warnings, verify_drift_warning
+from nyl.engine.commands.verify_results import (
     ReceiptVerification,
     changed_attestations,
     changed_observations,
-    failed_check_warnings,
     is_receipt_unchanged,
     to_observations,
-    verify_drift_warning,
     verify_headline,
     verify_summary,
     why_unverified,

@@ -10,8 +10,9 @@ from typing import Any
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
-from nyl.engine.promotion.decision import PromoteRequest, Search, decide
+from nyl.engine.promotion.decision import decide
 from nyl.engine.promotion.records import promotion_record, with_summaries
+from nyl.engine.promotion.search import PromoteRequest, Search
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledStates
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline

@@ -9,7 +9,10 @@ import pytest
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
-from nyl.engine.promotion.decision import PromoteRequest, Requirements, Search, decide, missing_evidence, select_values
+from nyl.engine.promotion.decision import decide
+from nyl.engine.promotion.requirements import Requirements, missing_evidence
+from nyl.engine.promotion.search import PromoteRequest, Search
+from nyl.engine.promotion.values import select_values
 from nyl.project.resources import EvidenceLevel, PromotionPath, ValueSelector
 from nyl.state.model.attestations import Attestation, AttestationResult
 from nyl.state.model.documents import Settled

@@ -6,8 +6,8 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.engine.model.requests import PromotionChoice, Selection
-from nyl.engine.promotion.decision import PromoteRequest
 from nyl.engine.promotion.promote import _commit_id, assume_promotion, promote
+from nyl.engine.promotion.search import PromoteRequest
 from nyl.engine.promotion.target_check import _required_types
 from tests.engine.projects import reconciled, refusal, workspace
 from tests.support.kubernetes.project import PROJECT, RELEASE, TARGET

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from nyl.core.diagnostics import Location
-from nyl.engine.promotion.decision import Search
+from nyl.engine.promotion.search import Search
 from nyl.project.resources import EvidenceLevel, PromotionPath
 from tests.engine.builders import NOW
 from tests.engine.rules.tables import table

@@ -8,7 +8,7 @@ from nyl._released import missing_approval_reason
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.recover import accept, retry
+from nyl.engine.commands.recovery_changes import accept, retry
 from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts, condition_checkpoint, receipt_checkpoint
 from nyl.engine.removal.teardown_results import teardown_checkpoint

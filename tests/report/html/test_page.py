@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from nyl.cli.shared.output import local_fix
+from nyl.cli.shared.local_commands import local_fix
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location
 from nyl.engine.execution.unit_reports import condition_warnings

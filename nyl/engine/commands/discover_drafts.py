@@ -1,0 +1,181 @@
+"""Choose the name, kind and file of each discovered unit."""
+
+import os
+import posixpath
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from nyl.core.structs import replace
+from nyl.core.text import is_name
+from nyl.engine.discovery.environments import (
+    DEFAULT,
+    common_labels,
+    directory_for,
+    placement_in,
+)
+from nyl.engine.discovery.templates import enabled_environments
+from nyl.engine.discovery.units import (
+    ExistingUnit,
+    TargetEnvironments,
+)
+from nyl.engine.prepare.workspace import Workspace
+from nyl.project.editing.resources import Editable
+from nyl.project.loading.discovery import Project
+from nyl.units.source_tree import SourceTree
+from nyl.units.terraform.discovery import unit_names
+from nyl.units.terraform.layouts.deployments import RootDeployment
+from nyl.units.terraform.layouts.inference import name_sources
+
+_PLACEHOLDER_NAME = "_"
+"""A file name with which to test the directory for new units. The real names depend on that directory's files."""
+
+
+class _Draft(Struct, frozen=True):
+    """A deployment with the name, kind and file of its unit."""
+
+    deployment: RootDeployment
+    name: str
+    kind: str
+    file: str
+    placement: TargetEnvironments
+    """The unit's environments, and the labels that it needs for them to select it."""
+    is_requested: bool = True
+    extends: ExistingUnit | None = None
+    """The unit that already describes the deployment, but is not enabled in its environment."""
+
+
+def _new_unit_drafts(
+    workspace: Workspace,
+    project: Project,
+    deployments: Sequence[RootDeployment],
+    without_unit: Sequence[RootDeployment],
+    requested: Sequence[RootDeployment],
+    assumed_kind: str,
+) -> Iterator[_Draft]:
+    """Draft a new unit for each pattern that has a requested deployment without a unit."""
+    folder = directory_for(workspace, project, Editable.UNIT, [_PLACEHOLDER_NAME])
+    existing_names = {unit.name for unit in project.units}
+
+    def is_taken(name: str) -> bool:
+        return name in existing_names or os.path.lexists(workspace.root / _unit_file(folder, name))
+
+    requested_environments: dict[str, set[str | None]] = defaultdict(set)
+    for deployment in requested:
+        requested_environments[deployment.pattern].add(deployment.environment)
+    by_pattern: dict[str, list[RootDeployment]] = defaultdict(list)
+    for deployment in without_unit:
+        by_pattern[deployment.pattern].append(deployment)
+    names = _names_by_pattern(deployments, by_pattern, is_taken)
+    for pattern, group in by_pattern.items():
+        environments = requested_environments[pattern]
+        if any(each.environment in environments for each in group):
+            yield from _drafts_of_pattern(project, group, environments, folder, names[pattern], assumed_kind)
+
+
+def _drafts_of_pattern(
+    project: Project,
+    group: Sequence[RootDeployment],
+    requested_environments: Collection[str | None],
+    folder: str,
+    name: str,
+    assumed_kind: str,
+) -> Iterator[_Draft]:
+    """Draft the units for a pattern's deployments, `group`.
+
+    They normally share one file, such as `app.yaml`, which also describes the deployments that were not requested.
+    If their kinds differ or their environments need conflicting labels, each requested deployment gets its own file,
+    such as `app-prod.yaml`. Its unit is still named `app`, unless an environment would select two such units.
+    """
+    placements = [placement_in(project, each.environment) for each in group]
+    shared_labels = common_labels(placements)  # None if the environments' selectors conflict
+    kinds = {each.kind for each in group if each.kind} or {assumed_kind}
+    units_per_environment = (
+        sum(env.selects(each.labels) for each in placements) for env in project.environments.values()
+    )
+    can_share_name = all(count <= 1 for count in units_per_environment)  # matters only for separate files
+    for deployment, placement in zip(group, placements, strict=True):
+        is_requested = deployment.environment in requested_environments
+        if shared_labels is not None and len(kinds) == 1:
+            (kind,) = kinds
+            file = _unit_file(folder, name)
+            yield _Draft(deployment, name, kind, file, replace(placement, labels=shared_labels), is_requested)
+        elif is_requested:
+            # A name has at most 63 characters: two parts of 31, and a dash.
+            name_with_environment = f"{name[:31].rstrip('-')}-{str(deployment.environment)[:31].rstrip('-')}"
+            kind = deployment.kind or assumed_kind
+            unit_name = name if can_share_name else name_with_environment
+            yield _Draft(deployment, unit_name, kind, _unit_file(folder, name_with_environment), placement)
+
+
+def _names_by_pattern(
+    deployments: Sequence[RootDeployment],
+    without_unit: Mapping[str, Sequence[RootDeployment]],
+    is_taken: Callable[[str], bool],
+) -> dict[str, str]:
+    """Name the unit of each pattern, after the end of its path.
+
+    Suppose that `envs/dev/cache` already has the unit `cache`, and is then copied to `envs/prod/cache`. `unit_names`
+    would add a hash to the taken name, so the copy is instead named after its environments, as `cache-prod`.
+    """
+    paths = name_sources(deployments)
+    names_even_if_taken = unit_names(paths.values(), lambda _: False)
+    free_names = unit_names(paths.values(), is_taken)
+    names = {pattern: free_names[path] for pattern, path in paths.items()}
+    deployment_counts = Counter(each.pattern for each in deployments)
+    for pattern, group in without_unit.items():
+        plain_name = names_even_if_taken[paths[pattern]]
+        some_have_unit = len(group) < deployment_counts[pattern]
+        if some_have_unit and is_taken(plain_name):
+            name = "-".join([plain_name, *sorted(each.environment for each in group if each.environment)])
+            if is_name(name) and not is_taken(name) and name not in names.values():
+                names[pattern] = name
+    return names
+
+
+def _extension_drafts(
+    tree: SourceTree,
+    project: Project,
+    requested: Sequence[RootDeployment],
+    existing: Sequence[ExistingUnit],
+    environments: Collection[str | None],
+) -> list[_Draft]:
+    """Draft an extension for each requested deployment whose unit exists, but is disabled in its environment.
+
+    Units are extended only to `environments`: those that this command creates, and the one given with -e.
+    """
+    drafts = []
+    deployment_counts = Counter((each.directory, each.environment) for each in requested)
+    for deployment in (each for each in requested if each.environment in environments):
+        units = [unit for unit in existing if unit.directory == deployment.directory]
+        if _lacks_inferred_environment(deployment) and any(unit.enabled for unit in units):
+            continue  # the user has already chosen its environment
+        candidates = [unit for unit in units if unit.environment == deployment.environment and unit.is_selected]
+        is_unambiguous = len(candidates) == 1 and deployment_counts[deployment.directory, deployment.environment] == 1
+        if not is_unambiguous:
+            continue
+        (unit,) = candidates
+        # Only an `enabled` line in the form that this command writes can be extended.
+        if not unit.enabled and enabled_environments(_read_text(tree, unit.file)):
+            placement = placement_in(project, deployment.environment)
+            drafts.append(_Draft(deployment, unit.name, unit.kind, unit.file, placement, extends=unit))
+    return drafts
+
+
+def _lacks_inferred_environment(deployment: RootDeployment) -> bool:
+    """Return whether the repository's names do not show which environment a deployment belongs to.
+
+    Either it is in `default` for lack of `evidence`, such as a directory name, or it merely appears to be production,
+    as `shop/app` does next to `shop-staging/app`.
+    """
+    fell_back_to_default = deployment.environment == DEFAULT and not deployment.evidence
+    return fell_back_to_default or deployment.production_directory is not None
+
+
+def _read_text(tree: SourceTree, file: str) -> str:
+    return (tree.read(file) or b"").decode()
+
+
+def _unit_file(directory: str, unit: str) -> str:
+    return posixpath.join(directory, f"{unit}.yaml")

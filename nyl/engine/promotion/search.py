@@ -1,0 +1,283 @@
+"""Find the version to promote."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from datetime import timedelta
+from functools import cached_property
+from itertools import islice
+
+from msgspec import Struct
+
+from nyl.core.clock import Instant
+from nyl.core.structs import replace
+from nyl.engine.model.requests import ApprovalChoice
+from nyl.engine.promotion.requirements import (
+    Requirements,
+    describe_rejection,
+    failures,
+    missing_evidence,
+    recorded_evidence,
+)
+from nyl.engine.promotion.stages import Stages
+from nyl.engine.promotion.states import SettledState, SettledStates
+from nyl.engine.promotion.values import available_values
+from nyl.engine.rules.versions import (
+    FailedAttestation,
+    Rejection,
+    UnreadableStage,
+    Version,
+    is_overridden,
+    records_of,
+    serialized_values,
+)
+from nyl.git.config import Identity
+from nyl.project.resources import Environment, EvidenceLevel, PromotionPath
+from nyl.state.model.promotions import IgnoredAttestation, PromotionRecord
+from nyl.state.model.snapshot import StateSnapshot
+
+SEARCHED_STATES = 100
+"""The number of states to consider if the request does not name one."""
+
+
+class PromoteRequest(Struct, frozen=True):
+    """The options of `nyl promote`."""
+
+    path: str
+    revision: str | None = None
+    """A source revision. `Search` needs it as a full or abbreviated commit id."""
+    state_revision: str | None = None
+    reason: str = ""
+    expect_sequence: int | None = None
+    waives_evidence: bool = False
+    ignored: tuple[IgnoredAttestation, ...] = ()
+    dry_run: bool = False
+    approval: ApprovalChoice = ApprovalChoice()
+    author: Identity | None = None
+    wait_lease: timedelta | None = None
+    allows_rejected: bool = False
+
+    @property
+    def names_state(self) -> bool:
+        """Whether --revision or --state-revision was given."""
+        return self.revision is not None or self.state_revision is not None
+
+    def selects(self, record: PromotionRecord) -> bool:
+        """Return whether --revision or --state-revision selects a record's version."""
+        if self.state_revision is not None:
+            return record.state.desired_commit.startswith(self.state_revision)
+        return self.revision is not None and record.source_commit.startswith(self.revision)
+
+
+class Search(Struct, frozen=True, dict=True):
+    """Finds the version to promote for one request.
+
+    `states` are the source's versions, newest first. `records` has the target's newest record for each path name.
+    `stages` reads the Git history and the stages' states. Without it, the checks that need those find nothing.
+    """
+
+    path: PromotionPath
+    request: PromoteRequest
+    states: SettledStates
+    records: Mapping[str, PromotionRecord]
+    now: Instant
+    declared_paths: Collection[str]
+    stages: Stages | None = None
+
+    @property
+    def record(self) -> PromotionRecord | None:
+        """The newest record that is stored under the path's name."""
+        return self.records.get(self.path.name)
+
+    @property
+    def previous(self) -> PromotionRecord | None:
+        """The last promotion. It is `record`, unless the path was renamed and has a record only under its old name."""
+        of_removed_paths = (record for name, record in self.records.items() if name not in self.declared_paths)
+        return self.record or next(iter(records_of(self.path, of_removed_paths, self.declared_paths)), None)
+
+    @property
+    def requirements(self) -> Requirements:
+        """The evidence that a state needs."""
+        if self.request.waives_evidence:
+            return Requirements(EvidenceLevel.PUBLISHED, None, self.request.ignored)
+        return Requirements(self.path.evidence, self.path.required_soak_time, self.request.ignored)
+
+    @property
+    def newest(self) -> SettledState | None:
+        """The newest candidate (see `_candidates`), whether or not it qualifies."""
+        return next(self._candidates(), None)
+
+    @cached_property
+    def restored(self) -> PromotionRecord | None:
+        """The earlier record that a rollback returns to, such as that of v1. None for any other request."""
+        request = self.request
+        previous = self.previous
+        if not (request.names_state and previous and self.stages):
+            return None
+        if previous.rollback and request.selects(previous):
+            return previous  # The request repeats the last rollback.
+        # A newer commit is not a rollback, and searching for its record would read all of them.
+        if named_state := self.newest:
+            is_older = self.stages.goes_back(named_state.settled.source_commit, previous.source_commit)
+            if is_older is False:  # None means that the commits' ancestry does not decide it
+                return None
+        selected = filter(request.selects, self.stages.records(self.path))
+        record = next(selected, None)
+        if record is None:
+            return None  # The target has never received this version.
+        if record.path != self.path.name:
+            # A removed path may have run beside this one instead of being renamed to it. Its record has other values.
+            record = next((each for each in selected if each.path == self.path.name), record)
+        is_rollback = self.goes_back(record.source_commit, self.states.named(record.state.desired_commit))
+        return record if is_rollback else None
+
+    def withdraws(self, restored: PromotionRecord) -> bool:
+        """Return whether a rollback only withdraws undeployed promotions, because the target still runs `restored`."""
+        if restored is self.previous or self.stages is None:
+            return restored.withdraws  # Repeating a rollback does not change whether it was a withdrawal.
+        name = self.path.to_environment
+        target = self.stages.log(name).states.snapshot
+        environment = self.stages.workspace.worktree.environments[name]
+        if any(run.record.operation == "reconcile" for run in target.runs.values()):
+            return False  # An interrupted run may have deployed a part of the newer promotion.
+        stored = target.environment_record
+        applied_sequence = (stored.applied_promotion_sequence if stored else None) or 0
+        records = self.stages.history(self.path)
+        running = next((record for record in records if record.sequence <= applied_sequence), None)
+        if running is None or running == self.previous:
+            return False  # The target has deployed no promotion, or already the newest one.
+        if running.pauses or not is_applied(running, target, environment):
+            return False  # The target runs a rollback or a hotfix.
+        return Version.of(running) == Version.of(restored)
+
+    def find(self) -> SettledState | None:
+        """Return the newest candidate that qualifies, or that is already promoted, even if it has failed since."""
+        return next((state for state in self._candidates() if self.is_promoted(state) or not self.missing(state)), None)
+
+    def is_promoted(self, state: SettledState) -> bool:
+        """Return whether promoting a state would not change the record."""
+        return _is_recorded(self.record, self.path, state)
+
+    def missing(self, state: SettledState) -> tuple[str, ...]:
+        """Return why a state does not qualify: it goes back, is rejected, lacks evidence or was undone."""
+        commit = state.settled.source_commit
+        source = self.path.from_environment
+        is_automatic = not self.request.names_state
+        # A source that deploys an older commit again must not roll the target back.
+        if is_automatic and self.previous and self.goes_back(commit, state=None):
+            return (f"it would move {self.path.to_environment} back from commit {self.previous.source_commit[:12]}",)
+        # The rejections include the failed attestations. `missing_evidence` must ignore those, or it would repeat them.
+        already_reported = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(state))
+        requirements = replace(self.requirements, ignored=already_reported)
+        reasons = [describe_rejection(rejection, source, commit) for rejection in self.blocking(self.rejections(state))]
+        reasons += missing_evidence(state, requirements, self.now, state.drifts if requirements.soak_time else ())
+        if not reasons and is_automatic and self.source_rollback(state):
+            return (f"{source} has since undone it",)
+        return tuple(reasons)
+
+    def later_rejections(self, record: PromotionRecord) -> tuple[Rejection, ...]:
+        """Return what has rejected a record's version since it was promoted."""
+        state = self.states.named(record.state.desired_commit)
+        found = self.stages.rejections(self.path, Version.of(record), state, record) if self.stages else ()
+        # Leave out the rejections that a person accepted in this promotion. Also leave out unreadable stages: the
+        # target has accepted this version before, so an outage elsewhere must not prevent a rollback to it.
+        return tuple(each for each in found if not (isinstance(each, UnreadableStage) or is_overridden(each, record)))
+
+    def rejections(self, state: SettledState) -> tuple[Rejection, ...]:
+        """Return what rejects a state's version, in the target, the source or an earlier stage."""
+        commit = state.settled.source_commit
+        version = Version(commit, serialized_values(available_values(self.path, state)))
+        from_stages = self.stages.rejections(self.path, version, state) if self.stages else ()
+        # The stages look up failed tests by source commit. Add each `fail` that is stored with the state's own
+        # receipts, even if it was recorded for another commit, or another deployment of this commit has passed since.
+        source = self.path.from_environment
+        already_found = {
+            (each.scope, each.name)
+            for each in from_stages
+            if isinstance(each, FailedAttestation) and each.environment == source
+        }
+        only_in_state = failures(state) - already_found
+        stored_failures = [
+            FailedAttestation(source, each.scope, each.name, commit, each.at)
+            for each in recorded_evidence(state)
+            if (each.scope, each.name) in only_in_state
+        ]
+        return (*stored_failures, *from_stages)
+
+    def blocking(self, rejections: Iterable[Rejection]) -> tuple[Rejection, ...]:
+        """Return the rejections that neither --allow-rejected nor --ignore-attestation overrides."""
+        if self.request.allows_rejected:
+            return ()
+        ignored = {(entry.scope, entry.name) for entry in self.request.ignored}
+
+        def is_ignored(rejection: Rejection) -> bool:
+            return isinstance(rejection, FailedAttestation) and (rejection.scope, rejection.name) in ignored
+
+        return tuple(each for each in rejections if not is_ignored(each))
+
+    def goes_back(self, commit: str, state: SettledState | None) -> bool:
+        """Return whether a commit is older than that of the `previous` promotion.
+
+        Git ancestry decides if it can. Otherwise, the commit's `state` must have settled before the promoted one.
+        With `state=None`, only ancestry counts.
+        """
+        if self.previous is None:
+            return False
+        is_older = self.stages.goes_back(commit, self.previous.source_commit) if self.stages else None
+        if is_older is not None or state is None:
+            return bool(is_older)
+        promoted = self.states.named(self.previous.state.desired_commit)
+        return promoted is not None and _settled_before(state, promoted)
+
+    def source_rollback(self, state: SettledState) -> str:
+        """Return a message if the source has undone a state, or else an empty string."""
+        if self.stages is None:
+            return ""
+        earlier: list[SettledState] = []
+        if state is not self.states.current:
+            earlier = [other for other in self._recent() if _settled_before(other, state)]
+        if not self.stages.is_undone(self.path.from_environment, state, earlier):
+            return ""
+        return f"Environment {self.path.from_environment} has undone commit {state.settled.source_commit[:12]}."
+
+    def _candidates(self) -> Iterator[SettledState]:
+        """Yield the states that the request names or, if it names none, the recent ones. The newest comes first."""
+        request = self.request
+        record = self.record
+        if request.state_revision is not None:
+            yield from filter(None, [self.states.named(request.state_revision)])
+        elif request.revision is not None:
+            yield from (state for state in self.states if state.settled.source_commit.startswith(request.revision))
+        else:
+            for state in self._recent():
+                # Skip the promoted state once the source has moved on. If nothing newer qualifies, `nyl promote` then
+                # fails instead of reporting "unchanged".
+                was_promoted = record is not None and record.state.desired_commit == state.desired_commit
+                if not was_promoted or state is self.states.current:
+                    yield state
+
+    def _recent(self) -> Iterator[SettledState]:
+        """Yield the states back to the one that was last promoted."""
+        previous = self.previous
+        for state in islice(self.states, SEARCHED_STATES):
+            yield state
+            if previous is not None and previous.state.desired_commit == state.desired_commit:
+                return
+
+
+def is_applied(record: PromotionRecord, target: StateSnapshot, environment: Environment) -> bool:
+    """Return whether a reconcile of the target has used a record, and no hotfix has replaced its source commit."""
+    stored = target.environment_record
+    if stored is None or record.sequence > (stored.applied_promotion_sequence or 0):
+        return False
+    # Only the path in the target's `source` supplies its commit, so a hotfix cannot replace the record of another path.
+    return record.path != environment.source.promotion_path or record.source_commit == stored.source_commit
+
+
+def _settled_before(state: SettledState, other: SettledState) -> bool:
+    return state.position > other.position  # positions count back from the newest commit
+
+
+def _is_recorded(record: PromotionRecord | None, path: PromotionPath, state: SettledState) -> bool:
+    """Return whether a record has this state, with the values that the path selects now."""
+    if record is None or record.state.desired_commit != state.desired_commit:
+        return False
+    return serialized_values(available_values(path, state)) == serialized_values(record.values)
