@@ -1,4 +1,8 @@
-"""Describe what nyl init wrote."""
+"""Describe what `nyl init` wrote, and what the user should run next.
+
+The command passes the result of each of its steps: the project's files (`initialized`), the schemas for `editors`, the
+GitHub `workflows` and the pre-push `hook`. The last three are None if their step failed or was not needed.
+"""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -25,7 +29,10 @@ _SEPARATE_PLANS_NOTE = (
 _STAGES_NOTE = "Added `stages` under [github] in nyl.toml, so that production is deployed last."
 
 
-def _details(initialized: "Initialized", workflows: "PlacedWorkflows | None", hook: Path | None) -> dict[str, object]:
+def init_details(
+    initialized: "Initialized", workflows: "PlacedWorkflows | None", hook: Path | None
+) -> dict[str, object]:
+    """Return the details of the JSON report."""
     from nyl.report.listings import plain_data
 
     return {
@@ -37,21 +44,14 @@ def _details(initialized: "Initialized", workflows: "PlacedWorkflows | None", ho
     }
 
 
-def _github_details(workflows: "PlacedWorkflows") -> dict[str, object]:
-    return {
-        "workflows": {"branch": workflows.branch, "written": list(workflows.written), "left": list(workflows.left)},
-        "action": {"uses": workflows.action, "written": list(workflows.action_files)},
-        "stagesWritten": workflows.wrote_stages,
-    }
-
-
-def _text(
+def init_text(
     folder: Path,
     initialized: "Initialized",
     editors: "EditorFiles | None",
     workflows: "PlacedWorkflows | None",
     hook: Path | None,
 ) -> str:
+    """List the written files and the next steps. `folder` is the directory as the user typed it."""
     from nyl.cli.shared.editors import setting_lines
     from nyl.report.terminal import one_line, wrapped
 
@@ -69,15 +69,23 @@ def _text(
         lines.append(f"Installed the pre-push hook at {hook}.")
     lines += ["", "Next:", *_next_steps(folder, initialized, workflows)]
 
-    rows = []
+    wrapped_lines = []
     for line in lines:
         if line.startswith("  # "):  # a shell comment among the next steps
-            rows += wrapped(line, hanging="  # ")
+            wrapped_lines += wrapped(line, hanging="  # ")
         elif line.startswith(" "):  # a path, or a command or setting to paste
-            rows.append(one_line(line))
+            wrapped_lines.append(one_line(line))
         else:
-            rows += wrapped(line)
-    return "".join(f"{row}\n" for row in rows)
+            wrapped_lines += wrapped(line)
+    return "".join(f"{line}\n" for line in wrapped_lines)
+
+
+def _github_details(workflows: "PlacedWorkflows") -> dict[str, object]:
+    return {
+        "workflows": {"branch": workflows.branch, "written": list(workflows.written), "left": list(workflows.left)},
+        "action": {"uses": workflows.action, "written": list(workflows.action_files)},
+        "stagesWritten": workflows.wrote_stages,
+    }
 
 
 def _workflow_lines(workflows: "PlacedWorkflows") -> Iterator[str]:

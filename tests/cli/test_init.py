@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
-from nyl.cli.init_output import _text
+from nyl.cli.init_output import init_text
 from nyl.project.config import load_config
 from nyl.project.scaffold.action_reference import action_from_direct_url
 from nyl.project.scaffold.github_workflows import PlacedWorkflows
@@ -214,7 +214,7 @@ def test_the_next_steps_of_an_empty_project_commit_and_deploy_it(world: World, o
 def test_a_terminal_wraps_sentences_and_comments_but_no_command() -> None:
     workflows = PlacedWorkflows("main", tuple(PATHS), (), plans_together=True, unawaited=("ci.yml",))
     with formatting_for(Mock(closed=False), {"COLUMNS": "45"}):
-        lines = _text(Path(), Initialized(Path("shop"), (), False), None, workflows, None).splitlines()
+        lines = init_text(Path(), Initialized(Path("shop"), (), False), None, workflows, None).splitlines()
     assert [line for line in lines if len(line) > 45] == ["  git add . :/.github && git commit -m 'Add nyl workflows'"]
     assert all(line.count("`") % 2 == 0 for line in lines)
     assert {line.split()[0] for line in lines[lines.index("Next:") + 1 :]} == {"#", "git", "nyl"}
@@ -222,4 +222,4 @@ def test_a_terminal_wraps_sentences_and_comments_but_no_command() -> None:
 
 def test_the_next_steps_add_ignored_files_with_force() -> None:
     initialized = Initialized(Path("shop"), ("nyl.toml", "env/dev.yaml"), False, ignored=("env/dev.yaml",))
-    assert "  git add --force env/dev.yaml\n  git add . && " in _text(Path(), initialized, None, None, None)
+    assert "  git add --force env/dev.yaml\n  git add . && " in init_text(Path(), initialized, None, None, None)

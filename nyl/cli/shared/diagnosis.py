@@ -1,4 +1,7 @@
-"""Turn an exception into diagnostics."""
+"""Turn any exception that ends a command into diagnostics, so that users never see a traceback.
+
+For example, a full disk is reported with the file's name. A bug is reported with the path of its saved traceback.
+"""
 
 import errno
 import os

@@ -1,4 +1,7 @@
-"""Add --local to suggested commands."""
+"""Add --local to the commands that a report suggests, if the user's own command had that option.
+
+For example, the fix "run `nyl recover -e prod`" would fail while the Git host is down, so it also gets --local.
+"""
 
 from collections.abc import Sequence
 
@@ -15,9 +18,10 @@ LOCAL_COMMANDS = frozenset(
 """The commands that accept --local, among those that a fix can suggest."""
 
 
-def local_fix(fix: str) -> str:
-    """Add --local to each command in a fix that supports it."""
-    return map_commands(fix, _local_command)
+def local_report(report: Report) -> Report:
+    """Add --local to the commands that a report suggests: in fixes, and to continue or roll back a deployment."""
+    environment_reports = tuple(map(_local_environment_report, report.environments))
+    return replace(report, environments=environment_reports, diagnostics=local_diagnostics(report.diagnostics))
 
 
 def local_diagnostics(diagnostics: Sequence[Diagnostic]) -> tuple[Diagnostic, ...]:
@@ -25,26 +29,25 @@ def local_diagnostics(diagnostics: Sequence[Diagnostic]) -> tuple[Diagnostic, ..
     return tuple(replace(diagnostic, fix=local_fix(diagnostic.fix)) for diagnostic in diagnostics)
 
 
-def local_report(report: Report) -> Report:
-    """Add --local to the commands that a report suggests: in fixes, and to continue or roll back a deployment."""
-    sections = tuple(map(_local_section, report.environments))
-    return replace(report, environments=sections, diagnostics=local_diagnostics(report.diagnostics))
+def local_fix(fix: str) -> str:
+    """Add --local to each command in a fix that supports it."""
+    return map_commands(fix, _local_command)
 
 
 def _local_command(line: CommandLine) -> CommandLine:
     return line.with_options(local=line.name in LOCAL_COMMANDS)
 
 
-def _local_section(section: EnvironmentReport) -> EnvironmentReport:
-    section = replace(section, diagnostics=local_diagnostics(section.diagnostics))
-    if section.continuation is not None:  # the reconcile to run next
-        section = replace(section, continuation=_local_command(section.continuation))
-    incident = section.incident  # a failed deployment, with the commands that `review` (plan) and run its `rollback`
+def _local_environment_report(report: EnvironmentReport) -> EnvironmentReport:
+    report = replace(report, diagnostics=local_diagnostics(report.diagnostics))
+    if report.continuation is not None:  # the reconcile to run next
+        report = replace(report, continuation=_local_command(report.continuation))
+    incident = report.incident  # a failed deployment, with the commands that `review` (plan) and run its `rollback`
     if incident is None:
-        return section
+        return report
     # Offer no rollback that needs `nyl promote`. It changes the remote state, which a local reconcile would not read.
     if any(step.name not in LOCAL_COMMANDS for step in incident.rollback):
-        return replace(section, incident=replace(incident, rollback=(), review=None, retried=()))
+        return replace(report, incident=replace(incident, rollback=(), review=None, retried=()))
     rollback = tuple(map(_local_command, incident.rollback))
     review = incident.review and _local_command(incident.review)
-    return replace(section, incident=replace(incident, rollback=rollback, review=review))
+    return replace(report, incident=replace(incident, rollback=rollback, review=review))

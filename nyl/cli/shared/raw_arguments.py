@@ -1,4 +1,7 @@
-"""Read a command line that may not parse."""
+"""Read the output options from a command line that may fail to parse.
+
+`nyl plan --typo -o json` must still print its error as JSON, although click has returned no options.
+"""
 
 from collections.abc import Iterable, Sequence
 

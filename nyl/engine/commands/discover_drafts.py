@@ -1,4 +1,13 @@
-"""Choose the name, kind and file of each discovered unit."""
+"""Choose the name, kind and file of each unit that `nyl discover` generates.
+
+Suppose that a repository has the Terraform modules `envs/dev/app` and `envs/prod/app`. Each is a *deployment*, which
+applies a module in one environment. They share the *pattern* `envs/*/app`, and so become one unit:
+
+1. `nyl discover -e dev` *requests* only the first. `new_unit_drafts` returns a draft for each deployment, both with the
+   file `units/app.yaml`. That file describes both environments, but enables only `dev`.
+2. `nyl discover -e prod` later finds that unit. `extension_drafts` returns a draft that *extends* it, by adding `prod`
+   to its `enabled` line.
+"""
 
 import os
 import posixpath
@@ -9,17 +18,9 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.core.text import is_name
-from nyl.engine.discovery.environments import (
-    DEFAULT,
-    common_labels,
-    directory_for,
-    placement_in,
-)
+from nyl.engine.discovery.environments import DEFAULT, common_labels, directory_for, placement_in
 from nyl.engine.discovery.templates import enabled_environments
-from nyl.engine.discovery.units import (
-    ExistingUnit,
-    TargetEnvironments,
-)
+from nyl.engine.discovery.units import ExistingUnit, TargetEnvironments
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.editing.resources import Editable
 from nyl.project.loading.discovery import Project
@@ -32,7 +33,7 @@ _PLACEHOLDER_NAME = "_"
 """A file name with which to test the directory for new units. The real names depend on that directory's files."""
 
 
-class _Draft(Struct, frozen=True):
+class UnitDraft(Struct, frozen=True):
     """A deployment with the name, kind and file of its unit."""
 
     deployment: RootDeployment
@@ -46,14 +47,14 @@ class _Draft(Struct, frozen=True):
     """The unit that already describes the deployment, but is not enabled in its environment."""
 
 
-def _new_unit_drafts(
+def new_unit_drafts(
     workspace: Workspace,
     project: Project,
     deployments: Sequence[RootDeployment],
     without_unit: Sequence[RootDeployment],
     requested: Sequence[RootDeployment],
     assumed_kind: str,
-) -> Iterator[_Draft]:
+) -> Iterator[UnitDraft]:
     """Draft a new unit for each pattern that has a requested deployment without a unit."""
     folder = directory_for(workspace, project, Editable.UNIT, [_PLACEHOLDER_NAME])
     existing_names = {unit.name for unit in project.units}
@@ -74,6 +75,35 @@ def _new_unit_drafts(
             yield from _drafts_of_pattern(project, group, environments, folder, names[pattern], assumed_kind)
 
 
+def extension_drafts(
+    tree: SourceTree,
+    project: Project,
+    requested: Sequence[RootDeployment],
+    existing: Sequence[ExistingUnit],
+    allowed_environments: Collection[str | None],
+) -> list[UnitDraft]:
+    """Draft an extension for each requested deployment whose unit exists, but is disabled in its environment.
+
+    The `allowed_environments` are those that this command creates, and the one given with -e.
+    """
+    drafts = []
+    deployment_counts = Counter((each.directory, each.environment) for each in requested)
+    for deployment in (each for each in requested if each.environment in allowed_environments):
+        units = [unit for unit in existing if unit.directory == deployment.directory]
+        if _lacks_inferred_environment(deployment) and any(unit.enabled for unit in units):
+            continue  # the user has already chosen its environment
+        candidates = [unit for unit in units if unit.environment == deployment.environment and unit.is_selected]
+        is_unambiguous = len(candidates) == 1 and deployment_counts[deployment.directory, deployment.environment] == 1
+        if not is_unambiguous:
+            continue
+        (unit,) = candidates
+        # Only an `enabled` line in the form that this command writes can be extended.
+        if not unit.enabled and enabled_environments(read_text(tree, unit.file)):
+            placement = placement_in(project, deployment.environment)
+            drafts.append(UnitDraft(deployment, unit.name, unit.kind, unit.file, placement, extends=unit))
+    return drafts
+
+
 def _drafts_of_pattern(
     project: Project,
     group: Sequence[RootDeployment],
@@ -81,7 +111,7 @@ def _drafts_of_pattern(
     folder: str,
     name: str,
     assumed_kind: str,
-) -> Iterator[_Draft]:
+) -> Iterator[UnitDraft]:
     """Draft the units for a pattern's deployments, `group`.
 
     They normally share one file, such as `app.yaml`, which also describes the deployments that were not requested.
@@ -100,18 +130,18 @@ def _drafts_of_pattern(
         if shared_labels is not None and len(kinds) == 1:
             (kind,) = kinds
             file = _unit_file(folder, name)
-            yield _Draft(deployment, name, kind, file, replace(placement, labels=shared_labels), is_requested)
+            yield UnitDraft(deployment, name, kind, file, replace(placement, labels=shared_labels), is_requested)
         elif is_requested:
             # A name has at most 63 characters: two parts of 31, and a dash.
             name_with_environment = f"{name[:31].rstrip('-')}-{str(deployment.environment)[:31].rstrip('-')}"
             kind = deployment.kind or assumed_kind
             unit_name = name if can_share_name else name_with_environment
-            yield _Draft(deployment, unit_name, kind, _unit_file(folder, name_with_environment), placement)
+            yield UnitDraft(deployment, unit_name, kind, _unit_file(folder, name_with_environment), placement)
 
 
 def _names_by_pattern(
     deployments: Sequence[RootDeployment],
-    without_unit: Mapping[str, Sequence[RootDeployment]],
+    without_unit_by_pattern: Mapping[str, Sequence[RootDeployment]],
     is_taken: Callable[[str], bool],
 ) -> dict[str, str]:
     """Name the unit of each pattern, after the end of its path.
@@ -124,7 +154,7 @@ def _names_by_pattern(
     free_names = unit_names(paths.values(), is_taken)
     names = {pattern: free_names[path] for pattern, path in paths.items()}
     deployment_counts = Counter(each.pattern for each in deployments)
-    for pattern, group in without_unit.items():
+    for pattern, group in without_unit_by_pattern.items():
         plain_name = names_even_if_taken[paths[pattern]]
         some_have_unit = len(group) < deployment_counts[pattern]
         if some_have_unit and is_taken(plain_name):
@@ -132,35 +162,6 @@ def _names_by_pattern(
             if is_name(name) and not is_taken(name) and name not in names.values():
                 names[pattern] = name
     return names
-
-
-def _extension_drafts(
-    tree: SourceTree,
-    project: Project,
-    requested: Sequence[RootDeployment],
-    existing: Sequence[ExistingUnit],
-    environments: Collection[str | None],
-) -> list[_Draft]:
-    """Draft an extension for each requested deployment whose unit exists, but is disabled in its environment.
-
-    Units are extended only to `environments`: those that this command creates, and the one given with -e.
-    """
-    drafts = []
-    deployment_counts = Counter((each.directory, each.environment) for each in requested)
-    for deployment in (each for each in requested if each.environment in environments):
-        units = [unit for unit in existing if unit.directory == deployment.directory]
-        if _lacks_inferred_environment(deployment) and any(unit.enabled for unit in units):
-            continue  # the user has already chosen its environment
-        candidates = [unit for unit in units if unit.environment == deployment.environment and unit.is_selected]
-        is_unambiguous = len(candidates) == 1 and deployment_counts[deployment.directory, deployment.environment] == 1
-        if not is_unambiguous:
-            continue
-        (unit,) = candidates
-        # Only an `enabled` line in the form that this command writes can be extended.
-        if not unit.enabled and enabled_environments(_read_text(tree, unit.file)):
-            placement = placement_in(project, deployment.environment)
-            drafts.append(_Draft(deployment, unit.name, unit.kind, unit.file, placement, extends=unit))
-    return drafts
 
 
 def _lacks_inferred_environment(deployment: RootDeployment) -> bool:
@@ -173,7 +174,8 @@ def _lacks_inferred_environment(deployment: RootDeployment) -> bool:
     return fell_back_to_default or deployment.production_directory is not None
 
 
-def _read_text(tree: SourceTree, file: str) -> str:
+def read_text(tree: SourceTree, file: str) -> str:
+    """Return a file's text, or an empty string if it is missing."""
     return (tree.read(file) or b"").decode()
 
 

@@ -1,4 +1,8 @@
-"""Find the Terraform modules of a working tree."""
+"""Find the Terraform and Terragrunt modules of a working tree, for `nyl discover`.
+
+`nyl discover envs/dev` searches only that directory. `find_modules` still reads the root modules of the whole
+repository, so that the inferred environments are the same for any searched directory.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -11,9 +15,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.prepare.worktree_sources import worktree_source_tree
 from nyl.project.parsing.envelopes import has_template_tags
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.terragrunt.directories import (
-    stack_directories,
-)
+from nyl.units.terraform.analysis.terragrunt.directories import stack_directories
 from nyl.units.terraform.discovery import Role, classify_modules, source_files
 from nyl.units.terraform.layouts.deployments import RootFacts
 from nyl.units.terraform.layouts.reading import read_root
@@ -22,7 +24,7 @@ from nyl.units.terraform.review import AdoptionProblem
 _ROOT_ROLES = (Role.ROOT, Role.AMBIGUOUS, Role.TERRAGRUNT_UNIT)
 
 
-class _Modules(Struct, frozen=True):
+class FoundModules(Struct, frozen=True):
     """The modules of the working tree, by directory."""
 
     tree: SourceTree
@@ -39,7 +41,8 @@ class _Modules(Struct, frozen=True):
     """The root modules that could not be read."""
 
 
-def _find_modules(workspace: Workspace, directory: Path) -> _Modules:
+def find_modules(workspace: Workspace, directory: Path) -> FoundModules:
+    """Classify the working tree's modules, and read the root modules. `directory` is the one to search."""
     tree = worktree_source_tree(workspace)
     roles = classify_modules(tree)
     searched_directory = directory.relative_to(workspace.root.resolve())
@@ -47,34 +50,36 @@ def _find_modules(workspace: Workspace, directory: Path) -> _Modules:
     roots = []
     terragrunt = [path for path, role in roles.items() if role is Role.TERRAGRUNT_UNIT]
     for path, role in roles.items():
-        if _skip_reason(path, role, covered=()):
+        if skip_reason(path, role, covered=()):
             continue
-        with _recording_failure(path, failures):
+        with recording_failure(path, failures):
             roots.append(RootFacts(path, is_terragrunt=True) if path in terragrunt else read_root(tree, path))
     stacks = stack_directories(source_files(tree))
 
     def searched(paths: Iterable[str]) -> list[str]:
         return [path for path in paths if PurePosixPath(path).is_relative_to(searched_directory)]
 
-    return _Modules(tree, roles, roots, searched(roles), searched(terragrunt), searched(stacks), failures)
+    return FoundModules(tree, roles, roots, searched(roles), searched(terragrunt), searched(stacks), failures)
 
 
 @contextmanager
-def _recording_failure(directory: str, failures: dict[str, AdoptionProblem]) -> Iterator[None]:
+def recording_failure(directory: str, failures: dict[str, AdoptionProblem]) -> Iterator[None]:
     """Record an unexpected error as the module's failure. A NylError concerns the whole command, so it is raised."""
     try:
         yield
     except NylError:
         raise
     except Exception as error:
-        failures[directory] = _failure(f"The analysis failed with {type(error).__name__}: {error}.")
+        failures[directory] = generation_failure(f"The analysis failed with {type(error).__name__}: {error}.")
 
 
-def _failure(reason: str) -> AdoptionProblem:
+def generation_failure(reason: str) -> AdoptionProblem:
+    """Return the warning for a module that is skipped because of an error."""
     return AdoptionProblem(f"Skipped, because nyl cannot generate a valid unit. {reason}", "declare the unit manually")
 
 
-def _skip_reason(directory: str, role: Role, covered: Collection[str]) -> str | None:
+def skip_reason(directory: str, role: Role, covered: Collection[str]) -> str | None:
+    """Return why a module gets no new unit, or None. `covered` has the directories that already have a unit."""
     if directory in covered:
         return "covered"
     if role not in _ROOT_ROLES:

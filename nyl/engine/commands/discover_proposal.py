@@ -1,4 +1,13 @@
-"""Generate and validate the discovered units."""
+"""Generate the specs of the units that `nyl discover` proposes, and drop those that do not load.
+
+A *deployment* applies a Terraform root module in one environment, as `envs/dev/app` does in `dev`. It is *requested*
+if it is in the searched directory, and matches -e if that is given.
+
+1. `build_proposal` gets a *draft* for each deployment, with the name, kind and file of its unit, and then generates
+   the spec. If the unit exists but is disabled in that environment, the draft `extends` it.
+2. `validate_proposal` loads the project with the new files in memory. A problem in a unit that loads becomes a
+   *review*: a comment in the unit's file for a person to check. Some reviews disable the unit.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -9,8 +18,8 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.discover_drafts import _Draft, _extension_drafts, _new_unit_drafts
-from nyl.engine.commands.discover_modules import _failure, _Modules, _recording_failure
+from nyl.engine.commands.discover_drafts import UnitDraft, extension_drafts, new_unit_drafts
+from nyl.engine.commands.discover_modules import FoundModules, generation_failure, recording_failure
 from nyl.engine.commands.validate import file_diagnostics
 from nyl.engine.discovery.links import TerraformStateOwner, link_units, state_owners
 from nyl.engine.discovery.terragrunt import terragrunt_kind
@@ -47,13 +56,13 @@ class DiscoverRequest(Struct, frozen=True):
     workspace: str | None = None
 
 
-_DraftWithUnit = tuple[_Draft, ProposedUnit]
+DraftWithUnit = tuple[UnitDraft, ProposedUnit]
 
 
-class _Proposal(Struct, frozen=True, dict=True):
+class DiscoveryProposal(Struct, frozen=True, dict=True):
     """The units and environments that the command would write."""
 
-    unlinked: Sequence[_DraftWithUnit]
+    unlinked: Sequence[DraftWithUnit]
     """The units before their dependencies on each other are found."""
     environment_files: Mapping[str, Edit]
     """The file of each new environment, by name. It is written only if a generated unit needs it."""
@@ -67,19 +76,20 @@ class _Proposal(Struct, frozen=True, dict=True):
     """The directories for which no valid unit can be generated."""
 
     @cached_property
-    def linked(self) -> list[_DraftWithUnit]:
+    def linked(self) -> list[DraftWithUnit]:
         """The units with their dependencies. Those that share a state or depend on a disabled unit are disabled."""
         units = link_units([unit for _, unit in self.unlinked], self.existing_states)
         return [(draft, unit) for (draft, _), unit in zip(self.unlinked, units, strict=True)]
 
     @property
-    def requested(self) -> list[_DraftWithUnit]:
+    def requested(self) -> list[DraftWithUnit]:
+        """The units of the requested deployments."""
         return [(draft, unit) for draft, unit in self.linked if draft.is_requested]
 
     @property
-    def files(self) -> dict[str, list[_DraftWithUnit]]:
+    def files(self) -> dict[str, list[DraftWithUnit]]:
         """The files that have a requested deployment. Each maps to its *group*: a draft and a unit per deployment."""
-        files: dict[str, list[_DraftWithUnit]] = defaultdict(list)
+        files: dict[str, list[DraftWithUnit]] = defaultdict(list)
         for draft, unit in self.linked:
             # An existing unit is not extended to an environment in which a review would disable it.
             if draft.extends is None or unit.enabled:
@@ -94,14 +104,14 @@ class _Proposal(Struct, frozen=True, dict=True):
         return sorted({name for unit in units for name in unit.instances})
 
 
-def _proposal(
+def build_proposal(
     workspace: Workspace,
     request: DiscoverRequest,
     project: Project,
-    modules: _Modules,
+    modules: FoundModules,
     deployments: Sequence[RootDeployment],
     environment_files: Mapping[str, Edit],
-) -> _Proposal:
+) -> DiscoveryProposal:
     """Draft the new units and the extensions of existing ones, and generate their specs."""
     existing = list(existing_units(project, modules.tree))  # one entry per unit and environment
     existing_kinds = {unit.directory: unit.kind for unit in existing}
@@ -118,34 +128,23 @@ def _proposal(
     without_unit = [each for each in deployments if each.directory not in covered]
     without_unit = [replace(each, kind=request.kind or each.kind or kinds[each.directory]) for each in without_unit]
     new_or_named_environments = {*environment_files, request.environment}
-    extensions = _extension_drafts(modules.tree, project, requested, existing, new_or_named_environments)
-    new_drafts = _new_unit_drafts(workspace, project, deployments, without_unit, requested, assumed_kind)
+    extensions = extension_drafts(modules.tree, project, requested, existing, new_or_named_environments)
+    new_drafts = new_unit_drafts(workspace, project, deployments, without_unit, requested, assumed_kind)
     drafts = [*new_drafts, *extensions]
 
-    # The placement is empty here, because `_propose` replaces it with each draft's.
+    # The placement is empty here, because `_generate_unit` replaces it with each draft's.
     proposer = Proposer(workspace.root, modules.tree, project, TargetEnvironments((), {}), request.workspace)
-    units, failures = _propose_all(proposer, modules, drafts, deployments, existing)
+    units, failures = _generate_units(proposer, modules, drafts, deployments, existing)
     extended_units = [draft.extends for draft in drafts]
-    # Locate the Terraform states that the drafts may read. Here, `is_selected` means that the unit's labels match.
+    # The new units may read the Terraform state of any existing unit that its environment selects.
     unchanged = [unit for unit in existing if unit.is_selected and unit not in extended_units]
     existing_states = state_owners(proposer, unchanged) if drafts else []
-    return _Proposal(units, environment_files, existing_states, covered, assumed_kind, failures)
+    return DiscoveryProposal(units, environment_files, existing_states, covered, assumed_kind, failures)
 
 
-def _module_kinds(
-    workspace: Workspace, request: DiscoverRequest, modules: _Modules, existing_kinds: Mapping[str, str]
-) -> dict[str, str | None]:
-    """Return each root module's kind, from --kind, its existing unit or its files. None means that it is unknown."""
-    detect_terragrunt: Callable[[SourceTree, str], str | None] = partial(terragrunt_kind, environ=workspace.environ)
-    kinds: dict[str, str | None] = {}
-    for root in modules.roots:
-        detect = detect_terragrunt if root.is_terragrunt else detect_kind
-        path = root.directory
-        kinds[path] = request.kind or existing_kinds.get(path) or detect(modules.tree, path)
-    return kinds
-
-
-def _validated(workspace: Workspace, proposal: _Proposal, edits_of: Callable[[_Proposal], list[Edit]]) -> _Proposal:
+def validate_proposal(
+    workspace: Workspace, proposal: DiscoveryProposal, edits_of: Callable[[DiscoveryProposal], list[Edit]]
+) -> DiscoveryProposal:
     """Drop the files that do not load, and add the results of `nyl validate` to the reviews of the others.
 
     Raises NylError for an existing unit that does not render, because it could cover any module.
@@ -168,60 +167,75 @@ def _validated(workspace: Workspace, proposal: _Proposal, edits_of: Callable[[_P
     return proposal if reviewed == proposal.unlinked else replace(proposal, unlinked=reviewed)
 
 
-def _without_files(proposal: _Proposal, errors: Mapping[str, str]) -> _Proposal:
+def _module_kinds(
+    workspace: Workspace, request: DiscoverRequest, modules: FoundModules, existing_kinds: Mapping[str, str]
+) -> dict[str, str | None]:
+    """Return each root module's kind, from --kind, its existing unit or its files. None means that it is unknown."""
+    detect_terragrunt: Callable[[SourceTree, str], str | None] = partial(terragrunt_kind, environ=workspace.environ)
+    kinds: dict[str, str | None] = {}
+    for root in modules.roots:
+        detect = detect_terragrunt if root.is_terragrunt else detect_kind
+        path = root.directory
+        kinds[path] = request.kind or existing_kinds.get(path) or detect(modules.tree, path)
+    return kinds
+
+
+def _without_files(proposal: DiscoveryProposal, errors: Mapping[str, str]) -> DiscoveryProposal:
     """Turn the drafts of the invalid files into failures. `errors` has a message for each such file."""
     dropped = [draft for draft, _ in proposal.unlinked if draft.file in errors]
-    failures = {draft.deployment.directory: _failure(errors[draft.file]) for draft in dropped}
+    failures = {draft.deployment.directory: generation_failure(errors[draft.file]) for draft in dropped}
     kept = [(draft, unit) for draft, unit in proposal.unlinked if draft.file not in errors]
     return replace(proposal, unlinked=kept, failures={**proposal.failures, **failures})
 
 
-def _propose_all(
+def _generate_units(
     proposer: Proposer,
-    modules: _Modules,
-    drafts: Sequence[_Draft],
+    modules: FoundModules,
+    drafts: Sequence[UnitDraft],
     deployments: Sequence[RootDeployment],
     existing: Sequence[ExistingUnit],
-) -> tuple[list[_DraftWithUnit], dict[str, AdoptionProblem]]:
+) -> tuple[list[DraftWithUnit], dict[str, AdoptionProblem]]:
     """Return each draft with its unit, and `modules.failures` plus the directories whose unit cannot be generated."""
     existing_names = {(unit.directory, unit.environment): unit.name for unit in existing if unit.enabled}
     new_names = {(draft.deployment.pattern, draft.deployment.environment): draft.name for draft in drafts}
     failures = dict(modules.failures)
-    units: list[_DraftWithUnit] = []
+    units: list[DraftWithUnit] = []
     for draft in drafts:
-        with _recording_failure(draft.deployment.directory, failures):
-            units.append((draft, _propose(proposer, modules.roles, draft, deployments, existing_names, new_names)))
+        with recording_failure(draft.deployment.directory, failures):
+            units.append(
+                (draft, _generate_unit(proposer, modules.roles, draft, deployments, existing_names, new_names))
+            )
     return units, failures
 
 
-def _propose(
+def _generate_unit(
     proposer: Proposer,
     roles: Mapping[str, Role],
-    draft: _Draft,
+    draft: UnitDraft,
     deployments: Sequence[RootDeployment],
     existing_names: Mapping[tuple[str, str], str],
     new_names: Mapping[tuple[str, str | None], str],
 ) -> ProposedUnit:
     """Generate a draft's unit. `existing_names` and `new_names` are used to name the units that it runs after."""
-    own = draft.deployment
+    deployment = draft.deployment
     proposer = replace(proposer, placement=draft.placement)
-    unit = proposer.propose(own.directory, roles[own.directory], draft.name, draft.kind, own)
+    unit = proposer.propose(deployment.directory, roles[deployment.directory], draft.name, draft.kind, deployment)
     # Translate the order in `atlantis.yaml` into the names of the units that must run first. Each is a new unit or an
     # existing one. A module that has neither is named after its directory, such as `envs-dev-db`.
     after = []
-    for other in prerequisites(own, deployments):
+    for other in prerequisites(deployment, deployments):
         name = new_names.get((other.pattern, other.environment))
         if not name:
             environment = other.environment or next(iter(unit.instances))
             name = existing_names.get((other.directory, environment))
-        prefix = "" if other.environment == own.environment else f"{other.environment}/"
+        prefix = "" if other.environment == deployment.environment else f"{other.environment}/"
         fallback_name = other.directory.replace("/", "-")
         after.append(prefix + (name or fallback_name))
     unit = replace(unit, after=tuple(dict.fromkeys(after)), is_selected=draft.is_requested)
     return with_reviews(unit, _review_extension(draft, unit, proposer.project))
 
 
-def _review_extension(draft: _Draft, unit: ProposedUnit, project: Project) -> Iterator[AdoptionProblem]:
+def _review_extension(draft: UnitDraft, unit: ProposedUnit, project: Project) -> Iterator[AdoptionProblem]:
     """Yield a review if the unit to extend has another source, backend, workspace or variables than nyl infers."""
     if draft.extends is None:
         return

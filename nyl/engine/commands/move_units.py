@@ -1,4 +1,14 @@
-"""Move units between two states."""
+"""`nyl state move --unit`: move units from one environment's state to another's, keeping their resources.
+
+`nyl state move -e shared --from-environment prod --unit db` changes two states, which cannot be written atomically.
+It therefore writes three commits, so that running the command again completes an interrupted move:
+
+1. `retain` turns `db` into a tombstone in `prod`, so that no run tears it down after an interruption.
+2. `_receive` copies its two documents to `shared`: *desired*, with the spec, and *observed*, with the receipt.
+3. `transfer`, which has called `_receive`, deletes them from `prod`.
+
+For each commit, `operate_on` takes the state's lease, and calls the method with a snapshot to get the change.
+"""
 
 from collections.abc import Sequence
 from functools import partial
@@ -9,7 +19,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.commands.move_state import _check_no_evidence
+from nyl.engine.commands.move_state import check_no_late_results
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.model.results import Report
 from nyl.engine.model.selectors import no_such_unit
@@ -23,14 +33,7 @@ from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.ledger import changed_documents, with_replaced_attempts
 from nyl.engine.rules.lifecycle import is_requested_or_started, mark_retained
 from nyl.engine.rules.renames import is_replaceable
-from nyl.engine.run.state_operations import (
-    Actor,
-    DraftTransition,
-    StateChange,
-    StateOperation,
-    named_units,
-    operate_on,
-)
+from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, named_units, operate_on
 from nyl.git.partial_clones import hand_over
 from nyl.git.worktree.snapshots import worktree_commit_of
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord
@@ -54,17 +57,19 @@ def move_units(
     invocation = open_invocation(workspace, Selection(environments), SourceChoice(), requires_promotion=False)
     if invocation.failures:
         raise next(iter(invocation.failures.values()))
-    old, new = (invocation.rendered[name] for name in environments)
-    old = _origin_to_check(invocation, old, new, units)
+    old_rendered, new_rendered = (invocation.rendered[name] for name in environments)
+    old_rendered = _origin_to_check(invocation, old_rendered, new_rendered, units)
     names = named_units(origin, units)
-    move = _UnitMove(workspace, operation, old_store, new_store, names, old, new, require_hold=require_hold)
+    move = _UnitMove(
+        workspace, operation, old_store, new_store, names, old_rendered, new_rendered, require_hold=require_hold
+    )
     old_operation = replace(operation, environment=origin)
     operate_on(workspace, old_store, old_operation, move.retain)
     return operate_on(workspace, old_store, old_operation, move.transfer)
 
 
 def _origin_to_check(
-    invocation: Invocation, old: RenderedEnvironment, new: RenderedEnvironment, units: Sequence[str]
+    invocation: Invocation, old_rendered: RenderedEnvironment, new_rendered: RenderedEnvironment, units: Sequence[str]
 ) -> RenderedEnvironment:
     """Return the old environment, rendered at the commit at which it must no longer select the units.
 
@@ -73,11 +78,13 @@ def _origin_to_check(
     cannot be promoted before they have moved. So `prod` is rendered at the commit of `shared` instead. After the move,
     `prod` skips the units even at its promoted commit.
     """
-    is_old_promoted = bool(old.environment.source.promotion_path)
-    is_new_promoted = bool(new.environment.source.promotion_path)
-    if is_old_promoted and not is_new_promoted and old.rendering.units.keys() & set(units):
-        return render_environment(invocation.workspace, old.environment, new.source, invocation.sources)
-    return old
+    is_old_promoted = bool(old_rendered.environment.source.promotion_path)
+    is_new_promoted = bool(new_rendered.environment.source.promotion_path)
+    if is_old_promoted and not is_new_promoted and old_rendered.rendering.units.keys() & set(units):
+        return render_environment(
+            invocation.workspace, old_rendered.environment, new_rendered.source, invocation.sources
+        )
+    return old_rendered
 
 
 class _UnitMove(Struct, frozen=True):
@@ -138,13 +145,13 @@ class _UnitMove(Struct, frozen=True):
         incoming = with_replaced_attempts(renamed, new_state, self.units)
         desired = {}
         for unit in self.units:
-            document = incoming.desired[unit]
+            moved = incoming.desired[unit]
             existing = new_state.desired.get(unit)
-            if existing and existing.unit.uid == document.unit.uid:
+            if existing and existing.unit.uid == moved.unit.uid:
                 continue  # The same unique ID means that an interrupted move has already copied this unit.
-            desired[unit] = apply_hold(document, existing.hold) if existing and existing.hold else document
+            desired[unit] = apply_hold(moved, existing.hold) if existing and existing.hold else moved
             # A unit that ran with --worktree refers to a commit of the uncommitted files. Copy that too.
-            if worktree_commit := worktree_commit_of(document.source_revision):
+            if worktree_commit := worktree_commit_of(moved.source_revision):
                 hand_over(worktree_commit, self.old_store.access.repository, self.new_store.access.repository)
         old_ledger = ledger_of(self.old_store, old_state)  # reads the units' artifacts
         observations = {unit: each for unit, each in incoming.observations.items() if unit in desired}
@@ -165,68 +172,68 @@ class _UnitMove(Struct, frozen=True):
         return StateChange(replace(transition, summary=summary), count=f"{len(self.units)} {result}", details=details)
 
     def _check(self, old_state: StateSnapshot, new_state: StateSnapshot) -> None:
-        _check_no_evidence(old_state, self.units)
+        check_no_late_results(old_state, self.units)
         for unit in self.units:
             if unit not in old_state.desired:
                 raise no_such_unit(old_state.environment, unit, old_state.desired)
-            if conflict := self._conflict(old_state.desired[unit], new_state):
-                problem, fix = conflict
+            if obstacle := self._obstacle(old_state.desired[unit], new_state):
+                problem, fix = obstacle
                 message = f"Cannot move unit {unit} from {old_state.environment} to {new_state.environment}: {problem}."
                 raise NylError(Code.MOVE_INVALID, message, fix, environment=old_state.environment, unit=unit)
 
-    def _conflict(self, document: DesiredUnit, new_state: StateSnapshot) -> tuple[str, str] | None:
+    def _obstacle(self, desired: DesiredUnit, new_state: StateSnapshot) -> tuple[str, str] | None:
         """Return the problem that prevents a move, and its fix."""
-        unit = document.unit
-        old = document.unit.environment
-        new = new_state.environment
-        selection_fix = self._selection_fix(unit.name, old, new)
+        unit = desired.unit
+        old_name = desired.unit.environment
+        new_name = new_state.environment
+        selection_fix = self._selection_fix(unit.name, old_name, new_name)
         declared_in_new = self.new_environment.rendering.units.get(unit.name)
         is_deployed = unit.uid is not None
-        is_being_torn_down = is_requested_or_started(document)
+        is_being_torn_down = is_requested_or_started(desired)
         if not is_deployed or is_being_torn_down:
-            return "it is not deployed, or is being torn down", Sentence("check ", command("status", old))
+            return "it is not deployed, or is being torn down", Sentence("check ", command("status", old_name))
         if declared_in_old := self.old_environment.rendering.units.get(unit.name):
-            return f"{old} still selects it ({declared_in_old.location})", selection_fix
+            return f"{old_name} still selects it ({declared_in_old.location})", selection_fix
         if declared_in_new is None:
-            return f"{new} does not select it", selection_fix
+            return f"{new_name} does not select it", selection_fix
         if (declared_in_new.api_version, declared_in_new.kind) != (unit.api_version, unit.kind):
-            problem = f"it has kind {declared_in_new.kind} in {new} ({declared_in_new.location})"
+            problem = f"it has kind {declared_in_new.kind} in {new_name} ({declared_in_new.location})"
             return problem, f"keep kind {unit.kind} for the move"
-        if _would_overwrite_result(document, new_state):
+        if _would_overwrite_result(desired, new_state):
             return (
-                f"a unit of that name has already run in {new}",
+                f"a unit of that name has already run in {new_name}",
                 Sentence(
-                    f"if both manage the same resources, reconcile {old} without --allow-teardown and run ",
-                    command("state forget", old, unit=unit.name),
+                    f"if both manage the same resources, reconcile {old_name} without --allow-teardown and run ",
+                    command("state forget", old_name, unit=unit.name),
                     "; otherwise rename one with `spec.movedFrom` first",
                 ),
             )
-        if self.require_hold and document.hold is None:
-            hold = command("hold", old, unit=unit.name, reason=REASON)
-            return f"it is not held in {old}", Sentence("run ", hold, ", then repeat the move")
+        if self.require_hold and desired.hold is None:
+            hold = command("hold", old_name, unit=unit.name, reason=REASON)
+            return f"it is not held in {old_name}", Sentence("run ", hold, ", then repeat the move")
         return None
 
-    def _selection_fix(self, unit: str, old: str, new: str) -> str:
-        fix = f"change the labels or unitSelector so that {new} selects {unit} and {old} does not, and commit"
+    def _selection_fix(self, unit: str, old_name: str, new_name: str) -> str:
+        fix = f"change the labels or unitSelector so that {new_name} selects {unit} and {old_name} does not, and commit"
         if path := self.new_environment.environment.source.promotion_path:
-            again = f", and repeat this move before you reconcile {new}"
+            again = f", and repeat this move before you reconcile {new_name}"
             return Sentence(
                 fix, "; then reconcile without --allow-teardown, run ", command("promote", path=path), again
             )
         return fix
 
 
-def _would_overwrite_result(document: DesiredUnit, new_state: StateSnapshot) -> bool:
+def _would_overwrite_result(desired: DesiredUnit, new_state: StateSnapshot) -> bool:
     """Return whether another unit has this name in the new state, and has a result other than a failure."""
-    name = document.unit.name
+    name = desired.unit.name
     existing = new_state.desired.get(name)
     if not existing:
         return False
-    is_same_unit = existing.unit.uid == document.unit.uid
+    is_same_unit = existing.unit.uid == desired.unit.uid
     return not is_same_unit and not is_replaceable(existing, new_state.observed.get(name))
 
 
-def _retained(document: DesiredUnit) -> DesiredUnit:
-    tombstone = mark_retained(document)
+def _retained(desired: DesiredUnit) -> DesiredUnit:
+    tombstone = mark_retained(desired)
     # `mark_retained` overwrites the lifecycle `held`, so apply the hold again.
-    return apply_hold(tombstone, document.hold) if document.hold else tombstone
+    return apply_hold(tombstone, desired.hold) if desired.hold else tombstone

@@ -1,4 +1,15 @@
-"""List the steps that follow the publication of local runs."""
+"""Tell the user what remains to be done after `nyl state publish` has pushed the results of --local runs.
+
+If the remote state changed during the local work, the histories have *diverged*. The local runs are then pushed as run
+refs, for the next reconcile to import. A unit with both a local and a remote result is a *conflict*. Suppose that `web`
+was rolled back locally, in a clone that is behind `main`. `remaining_steps` then advises:
+
+1. Update the checkout (`_sync_commands`): `git pull --rebase --autostash origin main`.
+2. Allow each conflict to run again, with `nyl recover --retry`.
+3. Deploy (`final_reconciles`): `nyl reconcile -e prod --source 2848f2ce93ff --no-destroy --unit web`.
+
+If the histories have not diverged, only `missing_source_warnings` and `interrupted_run_warnings` apply.
+"""
 
 import shlex
 from collections.abc import Mapping, Sequence
@@ -11,10 +22,7 @@ from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.text import counted
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.local_runs import (
-    chosen_commits,
-    leaves_chosen_commit,
-)
+from nyl.engine.rules.local_runs import chosen_commits, leaves_chosen_commit
 from nyl.engine.rules.next_steps import retry_command
 from nyl.engine.rules.pause_messages import source_step
 from nyl.git.history import is_ancestor
@@ -29,7 +37,7 @@ from nyl.state.model.snapshot import RunRef
 from nyl.state.store import StateStore
 
 
-class _PendingImport(Struct, frozen=True):
+class LocalRunImport(Struct, frozen=True):
     """An environment's diverged local runs, converted to run refs for the next run to import."""
 
     store: StateStore
@@ -87,8 +95,8 @@ class _PendingImport(Struct, frozen=True):
         return [*with_source, reconcile.with_options(unit=other_conflicts)]
 
 
-def _remaining_steps(
-    workspace: Workspace, imports: Mapping[str, _PendingImport], selected: _PendingImport, backup_ref: str
+def remaining_steps(
+    workspace: Workspace, imports: Mapping[str, LocalRunImport], selected: LocalRunImport, backup_ref: str
 ) -> tuple[Diagnostic, ...]:
     """Return the warnings that explain how to finish the import.
 
@@ -99,20 +107,69 @@ def _remaining_steps(
     # These are the state commits that only this clone has. Their messages name the source commits of the local runs.
     local_state_commits = commits_beyond(selected.store.access.repository, local_state_tips, remote_state_tips)
     # A rebase would replace an unpushed commit that a later step passes to --source.
-    keeps_commit_ids = any(pending.source_reconciles for pending in imports.values())
+    keeps_commit_ids = any(run_import.source_reconciles for run_import in imports.values())
     git_commands = _sync_commands(workspace, keeps_commit_ids=keeps_commit_ids)
     log_command = _log_command(workspace, selected.store, backup_ref)
     warnings: list[Diagnostic] = []
     # Advise the user to push the source commits, unless `git_commands` already do that.
     if not git_commands:
-        warnings += _missing_source_warnings(workspace, selected.store, local_state_commits)
-    for name, pending in imports.items():
-        warnings += (_conflict_warning(name, unit, log_command) for unit in pending.conflicts)
-        if pending.runs:
-            warnings.append(_unimported_warning(name, pending, git_commands))
-        if pending.skipped:
-            warnings.append(_skipped_warning(name, pending.skipped, log_command))
+        warnings += missing_source_warnings(workspace, selected.store, local_state_commits)
+    for name, run_import in imports.items():
+        warnings += (_conflict_warning(name, unit, log_command) for unit in run_import.conflicts)
+        if run_import.runs:
+            warnings.append(_import_steps_warning(name, run_import, git_commands))
+        if run_import.skipped:
+            warnings.append(_skipped_warning(name, run_import.skipped, log_command))
     return tuple(warnings)
+
+
+def missing_source_warnings(
+    workspace: Workspace, store: StateStore, state_commits: Sequence[str]
+) -> tuple[Diagnostic, ...]:
+    """Warn about source commits that other clones cannot fetch. The messages of `state_commits` list them.
+
+    Runs with --worktree are exempt, because the commit that nyl made of the working tree is published with the state.
+    """
+    records = [parse_transition(store.access.message(commit)) for commit in state_commits]
+    source_commits = dict.fromkeys(
+        record.trailers[SOURCE_COMMIT]
+        for record in records
+        if SOURCE_COMMIT in record.trailers and "worktreeSource" not in record.summary
+    )
+    remote = SourceRemote(workspace)
+    if not source_commits or remote.reads_only_local_refs:
+        return ()
+    try:
+        missing = [commit for commit in source_commits if not remote.search(commit, ["refs/heads/*"])]
+    except NylError:
+        return ()  # the state is already published, and this check is only advisory
+    return tuple(
+        Diagnostic(
+            Code.SOURCE_UNREACHABLE,
+            f"local runs of {store.refs.environment} used commit {commit}, which is not on any branch of "
+            f"{remote.description}; other clones need it to tear down the units",
+            f"push it with `git push {remote_name(workspace.repository)} {commit}:refs/heads/<branch>`, then merge "
+            "that branch unless you rolled it back, or the next deployment undoes its changes; "
+            "before you deploy that merge, revert any release that you rolled back",
+            Severity.WARNING,
+            store.refs.environment,
+        )
+        for commit in missing
+    )
+
+
+def interrupted_run_warnings(environment: str, published: Published) -> tuple[Diagnostic, ...]:
+    """Warn about each local run that wrote no transition commit, so that only its run ref was pushed."""
+    return tuple(
+        Diagnostic(
+            Code.RUN_UNIMPORTED,
+            f"run {run} of {environment} was interrupted; its checkpoints were published but not imported",
+            Sentence("import them with ", command("reconcile", environment), " or ", command("recover", environment)),
+            Severity.WARNING,
+            environment,
+        )
+        for run in published.runs
+    )
 
 
 def _log_command(workspace: Workspace, store: StateStore, ref: str) -> str:
@@ -163,18 +220,18 @@ def _run_each(lines: Sequence[str | CommandLine]) -> str:
     return Sentence("run ", lines[0], *(Sentence(", then ", line) for line in lines[1:]))
 
 
-def _unimported_warning(environment: str, pending: _PendingImport, git_commands: Sequence[str]) -> Diagnostic:
+def _import_steps_warning(environment: str, run_import: LocalRunImport, git_commands: Sequence[str]) -> Diagnostic:
     """List the steps in order: the Git commands, a manual revert if needed, the retries and the reconciles."""
     before_revert: list[str | CommandLine] = [f"`{line}`" for line in git_commands]
     # If the environment receives promotions, the user can promote the revert only after the import. So import first
     # with `nyl recover`. A reconcile would also import, but would deploy the broken version that is still promoted.
-    if pending.revert_step and pending.source.promotion_path:
+    if run_import.revert_step and run_import.source.promotion_path:
         before_revert.append(command("recover", environment))
     # The retries follow the revert, so that no job can deploy the broken version in between.
-    retries = [retry_command(environment, unit) for unit in pending.conflicts]
-    after_revert = [*retries, *pending.final_reconciles]
-    fix = _join_steps(before_revert, pending.revert_step, after_revert)
-    if pending.source_reconciles:
+    retries = [retry_command(environment, unit) for unit in run_import.conflicts]
+    after_revert = [*retries, *run_import.final_reconciles]
+    fix = _join_steps(before_revert, run_import.revert_step, after_revert)
+    if run_import.source_reconciles:
         fix = Sentence(
             "to keep the version that you deployed with --source, ",
             fix,
@@ -183,7 +240,7 @@ def _unimported_warning(environment: str, pending: _PendingImport, git_commands:
     return Diagnostic(
         Code.RUN_UNIMPORTED,
         f"the remote state has changed since the local work on {environment} began, so that work was published as "
-        f"{counted(len(pending.runs), 'run')}, which the next reconcile imports",
+        f"{counted(len(run_import.runs), 'run')}, which the next reconcile imports",
         fix,
         Severity.WARNING,
         environment,
@@ -209,52 +266,4 @@ def _skipped_warning(environment: str, headlines: Sequence[str], log_command: st
         f"review them with `{log_command}`, and repeat those that still apply after the import",
         Severity.WARNING,
         environment,
-    )
-
-
-def _missing_source_warnings(
-    workspace: Workspace, store: StateStore, state_commits: Sequence[str]
-) -> tuple[Diagnostic, ...]:
-    """Warn about source commits that other clones cannot fetch. The messages of `state_commits` list them.
-
-    Runs with --worktree are exempt, because the commit that nyl made of the working tree is published with the state.
-    """
-    records = [parse_transition(store.access.message(commit)) for commit in state_commits]
-    source_commits = dict.fromkeys(
-        record.trailers[SOURCE_COMMIT]
-        for record in records
-        if SOURCE_COMMIT in record.trailers and "worktreeSource" not in record.summary
-    )
-    remote = SourceRemote(workspace)
-    if not source_commits or remote.reads_only_local_refs:
-        return ()
-    try:
-        missing = [commit for commit in source_commits if not remote.search(commit, ["refs/heads/*"])]
-    except NylError:
-        return ()  # the state is already published, and this check is only advisory
-    return tuple(
-        Diagnostic(
-            Code.SOURCE_UNREACHABLE,
-            f"local runs of {store.refs.environment} used commit {commit}, which is not on any branch of "
-            f"{remote.description}; other clones need it to tear down the units",
-            f"push it with `git push {remote_name(workspace.repository)} {commit}:refs/heads/<branch>`, then merge "
-            "that branch unless you rolled it back, or the next deployment undoes its changes; "
-            "before you deploy that merge, revert any release that you rolled back",
-            Severity.WARNING,
-            store.refs.environment,
-        )
-        for commit in missing
-    )
-
-
-def _interrupted_run_warnings(environment: str, published: Published) -> tuple[Diagnostic, ...]:
-    return tuple(
-        Diagnostic(
-            Code.RUN_UNIMPORTED,
-            f"run {run} of {environment} was interrupted; its checkpoints were published but not imported",
-            Sentence("import them with ", command("reconcile", environment), " or ", command("recover", environment)),
-            Severity.WARNING,
-            environment,
-        )
-        for run in published.runs
     )

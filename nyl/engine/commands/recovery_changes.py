@@ -1,4 +1,18 @@
-"""Build the state changes of a recovery."""
+"""Build the state change for each decision of `nyl recover`, without reading or writing anything.
+
+A unit has two documents in nyl's state: *desired*, with its spec and attempts, and *observed*, with its receipt and
+condition. An *attempt* is an execution since the last success. It may have changed resources, so the unit is not
+current while one is recorded.
+
+    Function         Desired                      Observed
+    retry            keeps the attempts           loses the condition
+    mark_unchanged   as at the last success       loses the condition
+    accept           unchanged                    gets the receipt of a late result
+    abandon          as before the teardown       becomes uncertain if the teardown had started
+
+A *late result* is a checkpoint that a run recorded after the unit was marked uncertain. nyl keeps that run on an
+*evidence* ref, which a change deletes once no uncertain unit needs it.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -40,41 +54,41 @@ def retry(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
     cleared = replace(observed, condition=None)
     has_other_content = any((cleared.receipt, cleared.teardown, cleared.repair, cleared.claims))
     new_observed = cleared if has_other_content else None  # None deletes the observed document.
-    document = snapshot.desired[unit]
+    desired = snapshot.desired[unit]
     # Earlier releases stored no attempts, so `attempts_of` also infers one from the condition. If clearing the
     # condition would lose such an attempt, store the attempt in the desired document.
-    would_forget_attempt = attempts_of(document, new_observed) != attempts_of(document, observed)
+    would_forget_attempt = attempts_of(desired, new_observed) != attempts_of(desired, observed)
     if would_forget_attempt:
-        document = with_known_attempts(document, observed)
-    return _unit_change(snapshot, document, new_observed, condition, {"result": "retry", "reason": reason})
+        desired = with_known_attempts(desired, observed)
+    return _unit_change(snapshot, desired, new_observed, condition, {"result": "retry", "reason": reason})
 
 
-def _discard_attempts_of(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
+def mark_unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
     """Discard a unit's attempts and condition, and restore the desired document of its last success.
 
     Raises NYL-UNIT-UNKNOWN, and NYL-RECOVER-REFUSED without a receipt, without an attempt, or during a teardown.
     """
     environment = snapshot.environment
-    document = snapshot.desired.get(unit)
-    if document is None:
+    desired = snapshot.desired.get(unit)
+    if desired is None:
         raise no_such_unit(environment, unit, snapshot.desired)
     observed = snapshot.observed.get(unit)
     subject = f"Unit {unit} of {environment}"
-    has_teardown_started = is_in_progress(document)
+    has_teardown_started = is_in_progress(desired)
     if has_teardown_started:
-        fix = Sentence("run ", abandon_command(document.unit), " first")
+        fix = Sentence("run ", abandon_command(desired.unit), " first")
         raise _refused(snapshot, unit, f"{subject} is being torn down.", fix)
     if observed is None or observed.receipt is None:
         message = f"{subject} has never succeeded, so it has no earlier result to keep."
         forget = Sentence("to drop it without a teardown, run ", command("state forget", environment, unit=unit))
-        raise _refused(snapshot, unit, message, forget if document.deletion else _retry_fix(snapshot, unit))
-    if observed.condition is None and not has_attempt(document, observed):
+        raise _refused(snapshot, unit, message, forget if desired.deletion else _retry_fix(snapshot, unit))
+    if observed.condition is None and not has_attempt(desired, observed):
         fix = Sentence("check the unit's status with ", command("status", environment))
         raise _refused(snapshot, unit, f"{subject} has had no attempt since its last success.", fix)
     # An abandoned teardown counts as an attempt too, so remove its record from the receipt.
     new_observed = replace(observed, receipt=replace(observed.receipt, abandoned_teardown=None), condition=None)
     summary = {"result": "unchanged", "reason": reason}
-    change = _unit_change(snapshot, without_attempts(document, observed), new_observed, observed.condition, summary)
+    change = _unit_change(snapshot, without_attempts(desired, observed), new_observed, observed.condition, summary)
     return replace(change, details={**change.details, "unchanged": [unit]})
 
 
@@ -85,8 +99,8 @@ def accept(snapshot: StateSnapshot, unit: str, run: str, reason: str) -> StateCh
     for another execution key or incarnation.
     """
     observed, condition = _require_condition(snapshot, unit)
-    document = snapshot.desired[unit]
-    if document.lifecycle is LifecycleState.HELD:
+    desired = snapshot.desired[unit]
+    if desired.lifecycle is LifecycleState.HELD:
         raise _refused(
             snapshot,
             unit,
@@ -98,9 +112,9 @@ def accept(snapshot: StateSnapshot, unit: str, run: str, reason: str) -> StateCh
     assert receipt is not None
     claims = checkpoint.observed.claims
     # Keep `repair`, the record of a manual `nyl exec`, because that happened after the checkpoint.
-    new_observed = ObservedUnit(document.unit, receipt, repair=observed.repair, extra=observed.extra, claims=claims)
+    new_observed = ObservedUnit(desired.unit, receipt, repair=observed.repair, extra=observed.extra, claims=claims)
     summary = {"executionKey": receipt.execution_key, "result": "accepted", "run": run, "reason": reason}
-    change = _unit_change(snapshot, document, new_observed, condition, summary)
+    change = _unit_change(snapshot, desired, new_observed, condition, summary)
     transition = replace(
         change.transition,
         artifacts={unit: dict(checkpoint.artifacts)},
@@ -109,16 +123,16 @@ def accept(snapshot: StateSnapshot, unit: str, run: str, reason: str) -> StateCh
     return replace(change, transition=transition)
 
 
-def _abandon(snapshot: StateSnapshot, units: Sequence[str], actor: Actor, reason: str) -> StateChange:
+def abandon(snapshot: StateSnapshot, units: Sequence[str], actor: Actor, reason: str) -> StateChange:
     """Restore each unit's desired document from before its teardown. A started teardown makes the unit uncertain."""
-    record = AbandonedTeardown(str(actor.identity), actor.at, reason)
-    documents = {unit: _require_teardown(snapshot, unit) for unit in units}
-    started = [unit for unit, document in documents.items() if is_in_progress(document)]
-    only_requested = documents.keys() - started
+    abandonment = AbandonedTeardown(str(actor.identity), actor.at, reason)
+    desired_by_unit = {unit: _require_teardown(snapshot, unit) for unit in units}
+    started = [unit for unit, desired in desired_by_unit.items() if is_in_progress(desired)]
+    only_requested = desired_by_unit.keys() - started
 
     observed: dict[str, ObservedUnit] = {}
     for unit in started:
-        observed[unit] = _partly_destroyed(documents[unit], snapshot.observed.get(unit), record, actor.run)
+        observed[unit] = _as_uncertain(desired_by_unit[unit], snapshot.observed.get(unit), abandonment, actor.run)
     warnings = tuple(_partly_destroyed_warning(snapshot.environment, unit) for unit in started)
     # A teardown that never started may still have a condition to clear. Earlier releases recorded one if the unit's
     # claim was refused.
@@ -128,10 +142,10 @@ def _abandon(snapshot: StateSnapshot, units: Sequence[str], actor: Actor, reason
         if after is not before:
             observed[unit] = after
 
-    entry = {"result": "teardown-abandoned", "by": record.by, "reason": record.reason}
+    entry = {"result": "teardown-abandoned", "by": abandonment.by, "reason": abandonment.reason}
     return StateChange(
         DraftTransition(
-            desired={unit: without_teardown(document) for unit, document in documents.items()},
+            desired={unit: without_teardown(desired) for unit, desired in desired_by_unit.items()},
             observed=observed,
             summary={"units": dict.fromkeys(units, entry)},
             consumes=_evidence_to_delete(snapshot, observed),
@@ -142,22 +156,7 @@ def _abandon(snapshot: StateSnapshot, units: Sequence[str], actor: Actor, reason
     )
 
 
-def condition_fields(condition: Condition) -> dict[str, Any]:
-    """Return a condition's fields for reports and commit summaries."""
-    fields: dict[str, Any] = {
-        "reason": condition.reason,
-        "run": condition.run,
-        "since": condition.since.iso(),
-        "state": str(condition.state),
-    }
-    if condition.state is ConditionState.FAILED:
-        fields |= {"category": condition.category, "retryable": condition.retryable}
-    if condition.work is not Work.EXECUTION:
-        fields["work"] = str(condition.work)
-    return fields
-
-
-def _combine_changes(
+def combine_changes(
     snapshot: StateSnapshot, changes: Mapping[str, StateChange], result: str, reason: str
 ) -> StateChange:
     """Combine the changes of several units into one transition."""
@@ -182,38 +181,55 @@ def _combine_changes(
     )
 
 
+def condition_fields(condition: Condition) -> dict[str, Any]:
+    """Return a condition's fields for reports and commit summaries."""
+    fields: dict[str, Any] = {
+        "reason": condition.reason,
+        "run": condition.run,
+        "since": condition.since.iso(),
+        "state": str(condition.state),
+    }
+    if condition.state is ConditionState.FAILED:
+        fields |= {"category": condition.category, "retryable": condition.retryable}
+    if condition.work is not Work.EXECUTION:
+        fields["work"] = str(condition.work)
+    return fields
+
+
 def _require_teardown(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
     environment = snapshot.environment
-    document = snapshot.desired.get(unit)
-    if document is None:
+    desired = snapshot.desired.get(unit)
+    if desired is None:
         raise no_such_unit(environment, unit, snapshot.desired)
-    if not is_requested_or_started(document):
+    if not is_requested_or_started(desired):
         fix: str = Sentence("check the unit's status with ", command("status", environment))
-        if document.deletion is not None:
+        if desired.deletion is not None:
             fix = "restore the unit in source to cancel its pending teardown"
         raise _refused(snapshot, unit, f"Unit {unit} of {environment} has no started or requested teardown.", fix)
-    return document
+    return desired
 
 
 def _refused(snapshot: StateSnapshot, unit: str, message: str, fix: str) -> NylError:
     return NylError(Code.RECOVER_REFUSED, message, fix, environment=snapshot.environment, unit=unit)
 
 
-def _partly_destroyed(
-    document: DesiredUnit, observed: ObservedUnit | None, record: AbandonedTeardown, run: str
+def _as_uncertain(
+    desired: DesiredUnit, observed: ObservedUnit | None, abandonment: AbandonedTeardown, run: str
 ) -> ObservedUnit:
     """Make a unit uncertain, so that its driver's recovery policy decides whether it may run again.
 
     The receipt is kept because a later teardown needs its outputs and artifacts.
     """
-    before = observed or ObservedUnit(document.unit)
-    condition = Condition(ConditionState.UNCERTAIN, run, record.at, _describe(record), document.execution_key)
-    receipt = replace(before.receipt, abandoned_teardown=record) if before.receipt else None
+    before = observed or ObservedUnit(desired.unit)
+    condition = Condition(
+        ConditionState.UNCERTAIN, run, abandonment.at, _abandonment_reason(abandonment), desired.execution_key
+    )
+    receipt = replace(before.receipt, abandoned_teardown=abandonment) if before.receipt else None
     return replace(before, receipt=receipt, condition=condition, teardown=None)
 
 
-def _describe(record: AbandonedTeardown) -> str:
-    return f"its resources may be partly destroyed; {record.by} abandoned its teardown ({record.reason})"
+def _abandonment_reason(abandonment: AbandonedTeardown) -> str:
+    return f"its resources may be partly destroyed; {abandonment.by} abandoned its teardown ({abandonment.reason})"
 
 
 def _partly_destroyed_warning(environment: str, unit: str) -> Diagnostic:

@@ -1,16 +1,8 @@
-"""Turn the results of `nyl verify` into state changes and messages. See docs/operations/drift.md.
+"""Word the warnings and errors of `nyl verify`. See docs/operations/drift.md.
 
-For example, the driver of `db` reports a resized database. `verify.py` stores that result in a `ReceiptVerification`
-(the parameters `look`, `looks` and `checks`). Three things are derived from it:
-
-* The unit's `row` in the report, whose `verdict` is a `Finding`: here `drifted`, otherwise `clean`, `unverified`
-  or `error`.
-* *Observations*, the documents that store the unit's drift and health in the state. `to_observations` builds them, and
-  `changed_observations` selects those to write.
-* A warning from `verify_drift_warning`, which explains how the unit will be repaired.
-
-A driver can also report `failed_checks`, the unit's *health checks*, such as Terraform's `check` blocks. These cause
-only warnings, whereas a verification that could not finish has the verdict `error`.
+For a drifted unit, `verify_drift_warning` says what the next reconcile will do, and how to keep or discard the change.
+A failed *health check*, such as a Terraform `check` block, is only a warning. A driver that could not finish causes
+an error. A `Phrase` has one wording for terminals, and another for GitHub workflows.
 """
 
 from collections.abc import Iterator
@@ -21,7 +13,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import REASON, Phrase, Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.commands.verify_results import _WITHOUT_RESULT
+from nyl.engine.commands.verify_results import INCONCLUSIVE_FINDINGS
 from nyl.engine.model.results import EnvironmentReport, Finding, UnitReport
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.rules.drift import DRIFTED
@@ -29,11 +21,7 @@ from nyl.engine.rules.next_steps import execution_step
 from nyl.engine.rules.pause_messages import pause_warning, resume_step
 from nyl.project.resources import DriftRepair, Environment
 from nyl.project.units import ApprovalPolicy
-from nyl.state.model.documents import (
-    DesiredUnit,
-    LifecycleState,
-    Pause,
-)
+from nyl.state.model.documents import DesiredUnit, LifecycleState, Pause
 
 _KEEP_CHANGE = "to keep the change, add it to the code"
 
@@ -61,33 +49,6 @@ class DriftedUnit(Struct, frozen=True):
         return not self.safe or self.policy is not None
 
 
-def failed_check_warnings(environment: str, row: UnitReport) -> Iterator[Diagnostic]:
-    """Build NYL-VERIFY-CHECK for each message of a unit's failed health checks."""
-    default_ending = " in an earlier verification, and could not run again" if row.verdict in _WITHOUT_RESULT else ""
-    fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
-    for name, texts in sorted(row.failed_checks.items()):
-        endings = [f": {' '.join(text.split())}" for text in texts]
-        if not endings:  # for example, `with_recorded_health_checks` has only the names
-            endings = [default_ending]
-        for ending in endings:
-            message = f"`{name}` of unit {row.unit} failed{ending}"
-            yield Diagnostic(Code.VERIFY_CHECK, message, fix, Severity.WARNING, environment, row.unit)
-
-
-def unconfirmed_drift_warning(environment: str, row: UnitReport, drift: str) -> Diagnostic:
-    """Build NYL-VERIFY-DRIFT for drift that an earlier verification recorded."""
-    detail = "" if drift == DRIFTED else f" ({drift})"  # drift without a description is just "drifted"
-    cause = "the check failed" if row.verdict is Finding.ERROR else row.detail
-    return Diagnostic(
-        Code.VERIFY_DRIFT,
-        Sentence(f"unit {row.unit} still has recorded drift{detail}; it was not checked again because ", cause),
-        Sentence("run ", command("status", environment), " to see how to repair the unit"),
-        Severity.WARNING,
-        environment,
-        row.unit,
-    )
-
-
 def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
     """Build NYL-VERIFY-DRIFT, including the next reconcile's action."""
     unit = drifted.document.unit.name
@@ -102,14 +63,45 @@ def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
     )
 
 
-def with_pause(section: EnvironmentReport, environment: Environment, pause: Pause) -> EnvironmentReport:
+def failed_check_warnings(environment: str, report: UnitReport) -> Iterator[Diagnostic]:
+    """Build NYL-VERIFY-CHECK for each message of a unit's failed health checks."""
+    default_ending = (
+        " in an earlier verification, and could not run again" if report.verdict in INCONCLUSIVE_FINDINGS else ""
+    )
+    fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
+    for name, texts in sorted(report.failed_checks.items()):
+        endings = [f": {' '.join(text.split())}" for text in texts]
+        if not endings:  # for example, `with_recorded_health_checks` has only the names
+            endings = [default_ending]
+        for ending in endings:
+            message = f"`{name}` of unit {report.unit} failed{ending}"
+            yield Diagnostic(Code.VERIFY_CHECK, message, fix, Severity.WARNING, environment, report.unit)
+
+
+def unconfirmed_drift_warning(environment: str, report: UnitReport, drift: str) -> Diagnostic:
+    """Build NYL-VERIFY-DRIFT for drift that an earlier verification recorded."""
+    detail = "" if drift == DRIFTED else f" ({drift})"  # drift without a description is just "drifted"
+    cause = "the check failed" if report.verdict is Finding.ERROR else report.detail
+    return Diagnostic(
+        Code.VERIFY_DRIFT,
+        Sentence(f"unit {report.unit} still has recorded drift{detail}; it was not checked again because ", cause),
+        Sentence("run ", command("status", environment), " to see how to repair the unit"),
+        Severity.WARNING,
+        environment,
+        report.unit,
+    )
+
+
+def with_pause(environment_report: EnvironmentReport, environment: Environment, pause: Pause) -> EnvironmentReport:
     """Add the warning that the environment is paused."""
-    name = section.environment
+    name = environment_report.environment
     fix = resume_step(environment)
     if pause.current_commit is not None:  # all units were deployed from the restored commit, or a later hotfix
         redeploy = command("reconcile", name, source=pause.current_commit[:12], no_destroy=True)
         fix = Sentence("to deploy the same commit again, run ", redeploy, "; to end the pause, ", fix)
-    return replace(section, diagnostics=(*section.diagnostics, pause_warning(name, pause, fix)), pause=pause)
+    return replace(
+        environment_report, diagnostics=(*environment_report.diagnostics, pause_warning(name, pause, fix)), pause=pause
+    )
 
 
 def verify_failed(environment: str, unit: str, why: str) -> Diagnostic:

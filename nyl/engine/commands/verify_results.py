@@ -1,4 +1,16 @@
-"""Turn the results of a verification into state changes."""
+"""Decide what `nyl verify` records in the state, given the drivers' results.
+
+For example, the driver of `db` reports a resized database. That result is a `ReceiptVerification`, and its `report` has
+the finding `drifted`. The command calls these functions in order:
+
+1. `why_unverified` skips a unit that has no current receipt to compare with its resources.
+2. `unconfirmed_drift` and `with_recorded_health_checks` carry earlier findings over to a unit that was not verified.
+   *Health checks*, such as Terraform's `check` blocks, are the driver's `failed_checks`.
+3. `discard_outdated_results` drops a result if its unit ran in the meantime, because drivers run without the lease.
+4. `to_observations` builds the *observations*, which are the stored documents with a unit's drift and health.
+   `changed_observations` and `changed_attestations` select what to write.
+5. `verify_headline` and `verify_summary` build the commit's message.
+"""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -14,21 +26,14 @@ from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import driver_results, merge_results, upstream_runs
 from nyl.engine.rules.drift import CLEAN, DRIFTED, drift_of, observation_of
 from nyl.state.model.attestations import AttestationResult, Attestations, Subject, declared_names, document_for
-from nyl.state.model.documents import (
-    DesiredUnit,
-    LifecycleState,
-    Observation,
-    ObservationType,
-    ObservedUnit,
-    Receipt,
-)
+from nyl.state.model.documents import DesiredUnit, LifecycleState, Observation, ObservationType, ObservedUnit, Receipt
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import Failed, Verified, VerifyOutcome
 
 _COUNTED_IN_HEADLINE = (Finding.DRIFTED, Finding.ERROR)
 NOT_DEPLOYED = phrased("it has no receipt", for_people="it is not deployed yet")
-_DEPLOYED = (LifecycleState.ACTIVE, LifecycleState.HELD)
-_WITHOUT_RESULT = (Finding.UNVERIFIED, Finding.ERROR)
+_DEPLOYED_LIFECYCLES = (LifecycleState.ACTIVE, LifecycleState.HELD)
+INCONCLUSIVE_FINDINGS = (Finding.UNVERIFIED, Finding.ERROR)
 _FAILED_CHECKS = "failedChecks"
 """The key of the failed health checks' names in stored data. Messages are not stored, because they may vary."""
 
@@ -67,9 +72,9 @@ class ReceiptVerification(Struct, frozen=True):
 
     @property
     def report(self) -> UnitReport:
-        """The unit's row in the report."""
+        """The unit's entry in the report."""
         outcome = self.outcome
-        document = self.document
+        desired = self.document
         if isinstance(outcome, Failed):
             finding = Finding.UNVERIFIED if self.is_withheld else Finding.ERROR
             detail = outcome.message
@@ -80,7 +85,7 @@ class ReceiptVerification(Struct, frozen=True):
             health = outcome.health
         return UnitReport(
             self.unit,
-            document.unit.kind,
+            desired.unit.kind,
             finding,
             detail=detail,
             run=self.receipt.run,
@@ -91,30 +96,80 @@ class ReceiptVerification(Struct, frozen=True):
         )
 
 
-def why_unverified(document: DesiredUnit, observed: ObservedUnit | None, *, can_verify: bool) -> str | None:
+def why_unverified(desired: DesiredUnit, observed: ObservedUnit | None, *, can_verify: bool) -> str | None:
     """Return why a unit cannot be verified, or None. `can_verify` is whether its driver supports verification."""
     receipt = observed.receipt if observed else None
     if receipt is None or observed is None:
         return NOT_DEPLOYED
-    if document.lifecycle not in _DEPLOYED:
-        return f"it is {document.lifecycle.value}"
+    if desired.lifecycle not in _DEPLOYED_LIFECYCLES:
+        return f"it is {desired.lifecycle.value}"
     if observed.condition is not None:
         return f"it is {observed.condition.state.value}: {observed.condition.reason}"
-    # `has_attempt` means that the unit has been started again since its receipt.
-    if receipt.execution_key != document.execution_key or has_attempt(document, observed):
+    was_started_again = has_attempt(desired, observed)
+    if receipt.execution_key != desired.execution_key or was_started_again:
         return phrased("its receipt is out of date", for_people="its latest changes are not deployed")
-    return None if can_verify else f"it is {with_article(document.unit.kind)} that does not support verification"
+    return None if can_verify else f"it is {with_article(desired.unit.kind)} that does not support verification"
 
 
-def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType, Observation]:
+def unconfirmed_drift(units: Sequence[UnitReport], snapshot: StateSnapshot) -> dict[str, str]:
+    """Return the earlier drift's description for each unit that could not be verified, as after a failed repair."""
+    names = (report.unit for report in units if _is_deployed_without_result(report, snapshot))
+    return {name: drift for name in names if (drift := drift_of(snapshot.observed.get(name), snapshot))}
+
+
+def with_recorded_health_checks(report: UnitReport, snapshot: StateSnapshot) -> UnitReport:
+    """If a unit could not be verified, add the health checks that failed last time, since they may still fail."""
+    if not _is_deployed_without_result(report, snapshot):
+        return report
+    observation = observation_of(ObservationType.DRIFT, snapshot.observed.get(report.unit), snapshot)
+    names = observation.data.get(_FAILED_CHECKS, ()) if observation else ()
+    return replace(report, failed_checks=dict.fromkeys(names, ()))
+
+
+def discard_outdated_results(
+    units: Sequence[UnitReport], verifications: Sequence[ReceiptVerification], snapshot: StateSnapshot
+) -> tuple[tuple[UnitReport, ...], tuple[ReceiptVerification, ...]]:
+    """Discard results whose receipts changed during verification, and mark those units as unverified.
+
+    Attestations also describe the unit's dependencies, so they are discarded if one of those has executed.
+    """
+    valid = tuple(each for each in verifications if _is_still_valid(each, snapshot))
+    outdated = {each.unit for each in verifications} - {each.unit for each in valid}
+    why_outdated = phrased(
+        "its receipt or a dependency's changed while it was verified",
+        for_people="it or a dependency changed during the check",
+    )
+    reports: list[UnitReport] = []
+    for report in units:
+        if report.unit in outdated:
+            reports.append(
+                replace(report, verdict=Finding.UNVERIFIED, detail=why_outdated, health=None, failed_checks={})
+            )
+        else:
+            reports.append(report)
+    return tuple(reports), valid
+
+
+def is_receipt_unchanged(
+    verification: ReceiptVerification, desired: DesiredUnit | None, observed: ObservedUnit | None
+) -> bool:
+    """Return whether the verified receipt is still the unit's current receipt."""
+    if desired is None or desired.unit.uid != verification.document.unit.uid:
+        return False
+    if observed is None or observed.receipt != verification.receipt:
+        return False
+    return why_unverified(desired, observed, can_verify=True) is None
+
+
+def to_observations(verification: ReceiptVerification, run: str) -> dict[ObservationType, Observation]:
     """Convert a verification result to observations. A failed verification has none."""
-    outcome = look.outcome
-    unit = look.document.unit
+    outcome = verification.outcome
+    unit = verification.document.unit
     if not isinstance(outcome, Verified):
         return {}
 
     def observation(kind: ObservationType, status: str, detail: str, data: Mapping[str, object]) -> Observation:
-        return Observation(unit, kind, status, run, look.at, look.receipt.execution_key, detail, data)
+        return Observation(unit, kind, status, run, verification.at, verification.receipt.execution_key, detail, data)
 
     status = DRIFTED if outcome.drifted else CLEAN
     drift_data = {_FAILED_CHECKS: sorted(outcome.failed_checks)} if outcome.failed_checks else {}
@@ -123,7 +178,7 @@ def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType
         found[ObservationType.HEALTH] = observation(ObservationType.HEALTH, outcome.health, "", {})
     # If the unit declares no attestations, the driver's are stored as an observation, only for display. Declared
     # attestations have a separate document, which `changed_attestations` builds.
-    if outcome.attestations and not declared_names(look.document.spec):
+    if outcome.attestations and not declared_names(verification.document.spec):
         found[ObservationType.ATTESTATIONS] = observation(
             ObservationType.ATTESTATIONS, "reported", "", dict(outcome.attestations)
         )
@@ -131,23 +186,29 @@ def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType
 
 
 def changed_observations(
-    found: Mapping[ObservationType, Observation], known: Mapping[ObservationType, Observation]
+    found: Mapping[ObservationType, Observation], stored: Mapping[ObservationType, Observation]
 ) -> dict[ObservationType, Observation | None]:
-    """Return the `found` observations that differ from the `known` ones, ignoring run and time.
+    """Return the `found` observations that differ from the `stored` ones, ignoring run and time.
 
-    A known type that was not found maps to None, which deletes it.
+    A stored type that was not found maps to None, which deletes it.
     """
     if not found:  # the verification failed, so the stored observations remain
         return {}
-    changed = {kind: new for kind, new in found.items() if kind not in known or _content(known[kind]) != _content(new)}
-    deleted = dict.fromkeys(known.keys() - found.keys())
+    changed = {
+        kind: new
+        for kind, new in found.items()
+        if kind not in stored or _compared_fields(stored[kind]) != _compared_fields(new)
+    }
+    deleted = dict.fromkeys(stored.keys() - found.keys())
     return {**deleted, **changed}
 
 
-def changed_attestations(checks: Sequence[ReceiptVerification], snapshot: StateSnapshot) -> dict[str, Attestations]:
+def changed_attestations(
+    verifications: Sequence[ReceiptVerification], snapshot: StateSnapshot
+) -> dict[str, Attestations]:
     """Return the attestations of the units that reported a new result or revoked a pass."""
     changed = {}
-    for verification in checks:
+    for verification in verifications:
         verified_receipt = Subject(
             verification.document.unit.uid, verification.receipt.execution_key, verification.receipt.run
         )
@@ -162,64 +223,18 @@ def changed_attestations(checks: Sequence[ReceiptVerification], snapshot: StateS
     return changed
 
 
-def is_receipt_unchanged(look: ReceiptVerification, desired: DesiredUnit | None, observed: ObservedUnit | None) -> bool:
-    """Return whether the verified receipt is still the unit's current receipt."""
-    if desired is None or desired.unit.uid != look.document.unit.uid:
-        return False
-    if observed is None or observed.receipt != look.receipt:
-        return False
-    return why_unverified(desired, observed, can_verify=True) is None
-
-
-def discard_outdated_results(
-    units: Sequence[UnitReport], looks: Sequence[ReceiptVerification], snapshot: StateSnapshot
-) -> tuple[tuple[UnitReport, ...], tuple[ReceiptVerification, ...]]:
-    """Discard results whose receipts changed during verification, and mark those units as unverified.
-
-    Attestations also describe the unit's dependencies, so they are discarded if one of those has executed.
-    """
-    valid = tuple(each for each in looks if _is_still_valid(each, snapshot))
-    outdated = {each.unit for each in looks} - {each.unit for each in valid}
-    why_outdated = phrased(
-        "its receipt or a dependency's changed while it was verified",
-        for_people="it or a dependency changed during the check",
-    )
-    rows: list[UnitReport] = []
-    for row in units:
-        if row.unit in outdated:
-            rows.append(replace(row, verdict=Finding.UNVERIFIED, detail=why_outdated, health=None, failed_checks={}))
-        else:
-            rows.append(row)
-    return tuple(rows), valid
-
-
-def unconfirmed_drift(units: Sequence[UnitReport], snapshot: StateSnapshot) -> dict[str, str]:
-    """Return the earlier drift's description for each unit that could not be verified, as after a failed repair."""
-    names = (row.unit for row in units if _is_deployed_without_result(row, snapshot))
-    return {name: drift for name in names if (drift := drift_of(snapshot.observed.get(name), snapshot))}
-
-
-def with_recorded_health_checks(row: UnitReport, snapshot: StateSnapshot) -> UnitReport:
-    """If a unit could not be verified, add the health checks that failed last time, since they may still fail."""
-    if not _is_deployed_without_result(row, snapshot):
-        return row
-    observation = observation_of(ObservationType.DRIFT, snapshot.observed.get(row.unit), snapshot)
-    names = observation.data.get(_FAILED_CHECKS, ()) if observation else ()
-    return replace(row, failed_checks=dict.fromkeys(names, ()))
-
-
 def verify_headline(environment: str, units: Sequence[UnitReport]) -> str:
     """Format a headline such as `nyl: verify dev (1 drifted)`."""
-    counts = Counter(row.verdict for row in units)
+    counts = Counter(report.verdict for report in units)
     totals = ", ".join(f"{counts[finding]} {finding}" for finding in _COUNTED_IN_HEADLINE if counts[finding])
     return f"nyl: verify {environment}" + (f" ({totals})" if totals else "")
 
 
 def verify_summary(units: Sequence[UnitReport]) -> dict[str, object]:
     """Build the transition summary of the verified units."""
-    by_name = sorted(units, key=lambda row: row.unit)
-    checked = [row for row in by_name if row.verdict is not Finding.UNVERIFIED]
-    return {"units": {row.unit: _summary_entry(row) for row in checked}}
+    by_name = sorted(units, key=lambda report: report.unit)
+    checked = [report for report in by_name if report.verdict is not Finding.UNVERIFIED]
+    return {"units": {report.unit: _summary_entry(report) for report in checked}}
 
 
 def _is_still_valid(verification: ReceiptVerification, snapshot: StateSnapshot) -> bool:
@@ -234,31 +249,31 @@ def _is_still_valid(verification: ReceiptVerification, snapshot: StateSnapshot) 
     return all(verification.upstream.get(address) == run for address, run in latest_runs.items())
 
 
-def _summary_entry(row: UnitReport) -> dict[str, object]:
-    entry: dict[str, object] = {"finding": str(row.verdict)}
-    if row.detail:
-        entry["detail"] = str(row.detail)
-    if row.failed_checks:
-        entry[_FAILED_CHECKS] = sorted(row.failed_checks)
-    if row.health:
-        entry["health"] = row.health
-    if row.attestations:
-        entry["attestations"] = {each.name: each.status.value for each in row.attestations}
+def _summary_entry(report: UnitReport) -> dict[str, object]:
+    entry: dict[str, object] = {"finding": str(report.verdict)}
+    if report.detail:
+        entry["detail"] = str(report.detail)
+    if report.failed_checks:
+        entry[_FAILED_CHECKS] = sorted(report.failed_checks)
+    if report.health:
+        entry["health"] = report.health
+    if report.attestations:
+        entry["attestations"] = {each.name: each.status.value for each in report.attestations}
     return entry
 
 
-def _without_passes(document: Attestations, names: Sequence[str]) -> Attestations:
-    results = document.results.items()
+def _without_passes(attestations: Attestations, names: Sequence[str]) -> Attestations:
+    results = attestations.results.items()
     kept = {name: entry for name, entry in results if name not in names or entry.result is not AttestationResult.PASS}
-    return replace(document, results=kept)
+    return replace(attestations, results=kept)
 
 
-def _is_deployed_without_result(row: UnitReport, snapshot: StateSnapshot) -> bool:
-    document = snapshot.desired.get(row.unit)
-    return row.verdict in _WITHOUT_RESULT and document is not None and document.lifecycle in _DEPLOYED
+def _is_deployed_without_result(report: UnitReport, snapshot: StateSnapshot) -> bool:
+    desired = snapshot.desired.get(report.unit)
+    return report.verdict in INCONCLUSIVE_FINDINGS and desired is not None and desired.lifecycle in _DEPLOYED_LIFECYCLES
 
 
-def _content(observation: Observation) -> tuple[object, ...]:
+def _compared_fields(observation: Observation) -> tuple[object, ...]:
     return (
         observation.unit.uid,
         observation.execution_key,

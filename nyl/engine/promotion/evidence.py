@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from nyl.engine.promotion.states import SettledState, SettledStates, scope_label
+from nyl.engine.promotion.states import SettledVersion, SettledVersions, scope_label
 from nyl.engine.promotion.timeline import Revision
 from nyl.engine.rules.attestations import tested_units
 from nyl.engine.rules.versions import CommitResult
@@ -47,7 +47,7 @@ class PastPromotion(NamedTuple):
 class EvidenceLog:
     """What an environment has recorded about source commits. Reading deepens a shallow clone as needed."""
 
-    states: SettledStates
+    states: SettledVersions
     _tested_commits: dict[str, str | None] = field(default_factory=dict)
     """Caches `_tested_commit`, by state commit."""
     _revisions_with_results: dict[int, Revision] = field(default_factory=dict)
@@ -75,7 +75,9 @@ class EvidenceLog:
             if result := self._added_result(revision, scope, name):
                 yield result
 
-    def inputs_differ(self, state: SettledState | None, scope: str, first: CommitResult, second: CommitResult) -> bool:
+    def inputs_differ(
+        self, state: SettledVersion | None, scope: str, first: CommitResult, second: CommitResult
+    ) -> bool:
         """Return whether two results that this log has yielded, such as a fail and a later pass, tested other inputs.
 
         This compares the execution keys of the units that the test covers in the version `state`. It returns False for

@@ -1,4 +1,9 @@
-"""Explain why a version cannot be promoted."""
+"""Explain why `nyl promote` refuses a version, and what the user can do about it.
+
+A PromotionPath (`search.path`) leads from a `source` environment to a target, which stores a `record` of each
+promotion. A version *qualifies* if it has the attestations and soak time that the path requires, and has no
+*rejection*: a failed test, or a rollback from it. A request is *automatic* if it names no version.
+"""
 
 from collections.abc import Iterable, Sequence
 
@@ -6,45 +11,82 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.text import enumerated
-from nyl.engine.promotion.requirements import (
-    Requirements,
-    describe_rejection,
-    missing_evidence,
-    retest_fix,
-)
+from nyl.engine.promotion.requirements import Requirements, describe_rejection, missing_evidence, retest_fix
 from nyl.engine.promotion.search import Search
-from nyl.engine.promotion.states import SettledState, unsettled_reason
+from nyl.engine.promotion.states import SettledVersion, unsettled_reason
 from nyl.engine.rules.stages import unrecorded_commit_fix
-from nyl.engine.rules.versions import (
-    FailedAttestation,
-    Rejection,
-    RolledBack,
-)
+from nyl.engine.rules.versions import FailedAttestation, Rejection, RolledBack
 from nyl.project.resources import EvidenceLevel, PromotionPath
 from nyl.state.model.promotions import PromotionRecord
 
 
-def rejection_notice(search: Search, record: PromotionRecord, severity: Severity) -> tuple[Diagnostic, ...]:
-    """Return a diagnostic if a record's version was rejected after it was promoted."""
-    path = search.path
-    commit = record.source_commit
-    rejections = search.later_rejections(record)
-    if not (rejections and search.stages):
-        return ()
-    reasons = enumerated(describe_rejection(each, path.from_environment, commit) for each in rejections)
-    message = f"Commit {commit[:12]} is promoted to {path.to_environment}, but has since been rejected: {reasons}."
-    fix = "promote a corrected version"
-    older_records = (each for each in search.stages.records(path) if search.goes_back(each.source_commit, state=None))
-    if older := next(older_records, None):
-        withdraw = command("promote", path=path.name, revision=older.source_commit[:12], reason="TEXT")
-        fix = Sentence("withdraw it with ", withdraw)
-    fix = Sentence(fix, "; ", _override_fix(search, commit))
-    return (Diagnostic(Code.PROMOTE_NO_EVIDENCE, message, fix, severity, path.to_environment),)
+def unqualified_error(search: Search) -> NylError:
+    """Explain why the newest candidate does not qualify, or that there is none."""
+    request = search.request
+    source = search.path.from_environment
+    newest = search.newest_candidate
+    code = Code.PROMOTE_NO_EVIDENCE
+    fix: str = Sentence("choose a version from ", command("get states", source))
+    if newest is not None:
+        subject = f"The version of {source} at commit {newest.settled.source_commit[:12]}"
+        message = f"{subject} does not qualify for {request.path}: {enumerated(search.obstacles(newest))}."
+        code, fix = _code_and_fix(search, newest, fix)
+    elif request.state_revision is not None:
+        message = f"--state-revision {request.state_revision} does not identify a version of {source}."
+    elif request.revision is not None:
+        message = f"Environment {source} has no completely deployed version of source commit {request.revision}."
+        on_terminal = Sentence(
+            fix, ", and pass its source commit to --revision or the first column to --state-revision"
+        )
+        in_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
+        fix = Sentence(Phrase(on_terminal, in_workflow=in_workflow))
+        if search.stages and (record_commit_fix := unrecorded_commit_fix(search.stages.workspace.worktree, source)):
+            fix = Sentence(record_commit_fix, "; otherwise, ", fix)
+    else:
+        newer = f" newer than that of promotion {search.record.sequence}" if search.record else ""
+        message = f"Environment {source} has no completely deployed version{newer}."
+    if not request.names_version and search.states.current is None:
+        message += f" {unsettled_reason(search.states)}"
+        fix = Sentence("run ", command("reconcile", source), " until all units are current, then promote again")
+    return NylError(code, message, fix)
 
 
-def _unconfirmed_rollback(path: PromotionPath, record: PromotionRecord, rollback: bool) -> NylError:
+def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) -> tuple[Code, str]:
+    """Return the code and fix for a version that does not qualify. The first matching cause decides."""
+    source = search.path.from_environment
+    commit = version.settled.source_commit
+    is_automatic = not search.request.names_version
+    promote_by_name = command("promote", path=search.path.name, revision=commit[:12], reason="TEXT")
+    if is_automatic and search.goes_back(commit, version=None):
+        fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", promote_by_name)
+        return Code.PROMOTE_ROLLBACK, fix
+    if blocking := search.blocking(search.rejections(version)):
+        failed_in_source = all(isinstance(each, FailedAttestation) and each.environment == source for each in blocking)
+        can_retest = failed_in_source and version.ended_at is None  # The source still runs this version unchanged.
+        first_fix = retest_fix(source, version, blocking) if can_retest else choose_another
+        return _rejection_code(blocking), Sentence(first_fix, "; ", _override_fix(search, commit))
+    # Nothing rejects the version, so it lacks attestations, was undone, or needs more soak time.
+    if search.requirements.level is EvidenceLevel.ATTESTED and not version.declared:
+        fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
+    elif version.ended_at is not None:  # The source has changed or drifted since it settled.
+        waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
+        # The workflow `nyl-promote` has no input that waives evidence.
+        fix = choose_another if is_automatic else Sentence(choose_another, Phrase(waive, in_workflow=""))
+    elif missing_evidence(version, Requirements(search.requirements.level, soak_time=None), search.now):
+        fix = Sentence(retest_fix(source, version, rejections=()), ", or ", choose_another)
+    elif is_automatic and search.undone_message(version):
+        fix = Sentence(f"wait for a newer version in {source}, or run ", promote_by_name)
+    elif version.soaked_until(search.now) < search.now:  # A live or unimported run has stopped the soak time.
+        fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose_another)
+    else:
+        fix = Sentence("wait until the soak time ends, or ", choose_another)
+    return Code.PROMOTE_NO_EVIDENCE, fix
+
+
+def unconfirmed_rollback_error(path: PromotionPath, record: PromotionRecord, is_rollback: bool) -> NylError:
+    """Refuse a rollback without a reason, or an automatic promotion after the rollback `record`."""
     promotion = f"promotion {record.sequence} to {path.to_environment}"
-    if rollback:
+    if is_rollback:
         message = f"The requested version is older than that of {promotion}. A rollback requires a reason."
         fix = Phrase("repeat the command with --reason TEXT", in_workflow="start the workflow again with a `reason`")
         return NylError(Code.PROMOTE_ROLLBACK, message, Sentence(fix))
@@ -61,13 +103,32 @@ def _unconfirmed_rollback(path: PromotionPath, record: PromotionRecord, rollback
     )
 
 
-def _rejected(search: Search, commit: str, rejections: Sequence[Rejection]) -> NylError:
+def rejected_error(search: Search, commit: str, rejections: Sequence[Rejection]) -> NylError:
+    """Refuse a rollback to a commit that has been rejected since it was promoted."""
     path = search.path
     reasons = enumerated(describe_rejection(rejection, path.from_environment, commit) for rejection in rejections)
     message = f"Commit {commit[:12]} cannot be promoted to {path.to_environment}: {reasons}."
     return NylError(
         _rejection_code(rejections), message, Sentence("choose another commit; ", _override_fix(search, commit))
     )
+
+
+def rejection_notice(search: Search, record: PromotionRecord, severity: Severity) -> tuple[Diagnostic, ...]:
+    """Return a diagnostic if a record's version was rejected after it was promoted."""
+    path = search.path
+    commit = record.source_commit
+    rejections = search.later_rejections(record)
+    if not (rejections and search.stages):
+        return ()
+    reasons = enumerated(describe_rejection(each, path.from_environment, commit) for each in rejections)
+    message = f"Commit {commit[:12]} is promoted to {path.to_environment}, but has since been rejected: {reasons}."
+    fix = "promote a corrected version"
+    older_records = (each for each in search.stages.records(path) if search.goes_back(each.source_commit, version=None))
+    if older := next(older_records, None):
+        withdraw = command("promote", path=path.name, revision=older.source_commit[:12], reason="TEXT")
+        fix = Sentence("withdraw it with ", withdraw)
+    fix = Sentence(fix, "; ", _override_fix(search, commit))
+    return (Diagnostic(Code.PROMOTE_NO_EVIDENCE, message, fix, severity, path.to_environment),)
 
 
 def _rejection_code(rejections: Iterable[Rejection]) -> Code:
@@ -78,66 +139,3 @@ def _rejection_code(rejections: Iterable[Rejection]) -> Code:
 def _override_fix(search: Search, commit: str) -> str:
     promote = command("promote", path=search.path.name, revision=commit[:12], allow_rejected=True, reason="TEXT")
     return Sentence("to promote this commit anyway, run ", promote)
-
-
-def _no_evidence(search: Search) -> NylError:
-    """Explain why the newest candidate does not qualify, or that there is none."""
-    request = search.request
-    source = search.path.from_environment
-    newest = search.newest
-    code = Code.PROMOTE_NO_EVIDENCE
-    fix: str = Sentence("choose a version from ", command("get states", source))
-    if newest is not None:
-        subject = f"The version of {source} at commit {newest.settled.source_commit[:12]}"
-        message = f"{subject} does not qualify for {request.path}: {enumerated(search.missing(newest))}."
-        code, fix = _code_and_fix(search, newest, fix)
-    elif request.state_revision is not None:
-        message = f"--state-revision {request.state_revision} does not identify a version of {source}."
-    elif request.revision is not None:
-        message = f"Environment {source} has no completely deployed version of source commit {request.revision}."
-        on_terminal = Sentence(
-            fix, ", and pass its source commit to --revision or the first column to --state-revision"
-        )
-        in_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
-        fix = Sentence(Phrase(on_terminal, in_workflow=in_workflow))
-        if search.stages and (record_commit_fix := unrecorded_commit_fix(search.stages.workspace.worktree, source)):
-            fix = Sentence(record_commit_fix, "; otherwise, ", fix)
-    else:
-        newer = f" newer than that of promotion {search.record.sequence}" if search.record else ""
-        message = f"Environment {source} has no completely deployed version{newer}."
-    if not request.names_state and search.states.current is None:
-        message += f" {unsettled_reason(search.states)}"
-        fix = Sentence("run ", command("reconcile", source), " until all units are current, then promote again")
-    return NylError(code, message, fix)
-
-
-def _code_and_fix(search: Search, state: SettledState, choose_another: str) -> tuple[Code, str]:
-    """Return the code and fix for a state that does not qualify. The first matching cause decides."""
-    source = search.path.from_environment
-    commit = state.settled.source_commit
-    is_automatic = not search.request.names_state
-    promote_by_name = command("promote", path=search.path.name, revision=commit[:12], reason="TEXT")
-    if is_automatic and search.goes_back(commit, state=None):
-        fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", promote_by_name)
-        return Code.PROMOTE_ROLLBACK, fix
-    if blocking := search.blocking(search.rejections(state)):
-        failed_in_source = all(isinstance(each, FailedAttestation) and each.environment == source for each in blocking)
-        can_retest = failed_in_source and state.ended_at is None  # The source still runs this version unchanged.
-        first_fix = retest_fix(source, state, blocking) if can_retest else choose_another
-        return _rejection_code(blocking), Sentence(first_fix, "; ", _override_fix(search, commit))
-    # Nothing rejects the state, so it lacks attestations, was undone, or needs more soak time.
-    if search.requirements.level is EvidenceLevel.ATTESTED and not state.declared:
-        fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
-    elif state.ended_at is not None:  # The source has changed or drifted since it settled.
-        waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
-        # The workflow `nyl-promote` has no input that waives evidence.
-        fix = choose_another if is_automatic else Sentence(choose_another, Phrase(waive, in_workflow=""))
-    elif missing_evidence(state, Requirements(search.requirements.level, soak_time=None), search.now):
-        fix = Sentence(retest_fix(source, state, rejections=()), ", or ", choose_another)
-    elif is_automatic and search.source_rollback(state):
-        fix = Sentence(f"wait for a newer version in {source}, or run ", promote_by_name)
-    elif state.soaked_until(search.now) < search.now:  # A live or unimported run has stopped the soak time.
-        fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose_another)
-    else:
-        fix = Sentence("wait until the soak time ends, or ", choose_another)
-    return Code.PROMOTE_NO_EVIDENCE, fix

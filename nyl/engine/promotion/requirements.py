@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from nyl.core.clock import Instant, format_duration
 from nyl.core.sentences import Sentence, listed
-from nyl.engine.promotion.states import Drift, SettledState, scope_label
+from nyl.engine.promotion.states import Drift, SettledVersion, scope_label
 from nyl.engine.rules.attestation_advice import driver_retest_commands, pending_clause, rerun_advice
 from nyl.engine.rules.attestation_status import document_reports, may_verify
 from nyl.engine.rules.versions import FailedAttestation, Rejection, RolledBack, soak_periods
@@ -37,7 +37,7 @@ class Requirements(Struct, frozen=True):
 
 
 def missing_evidence(
-    state: SettledState, requirements: Requirements, now: Instant, drifts: Sequence[Drift] = ()
+    state: SettledVersion, requirements: Requirements, now: Instant, drifts: Sequence[Drift] = ()
 ) -> tuple[str, ...]:
     """Return one clause per unmet requirement. A state qualifies if there are none."""
     ignored = {(entry.scope, entry.name) for entry in requirements.ignored}
@@ -57,7 +57,7 @@ def missing_evidence(
     return tuple(_missing_soak_time(state, soak_start, requirements.soak_time, now, drifts))
 
 
-def failures(state: SettledState) -> set[tuple[str, str]]:
+def failures(state: SettledVersion) -> set[tuple[str, str]]:
     """Return the scope label and name of each failed attestation that the state declares."""
     failed = set[tuple[str, str]]()
     for scope, name in _declared(state):
@@ -67,7 +67,7 @@ def failures(state: SettledState) -> set[tuple[str, str]]:
     return failed
 
 
-def recorded_evidence(state: SettledState) -> tuple[AttestationEvidence, ...]:
+def recorded_evidence(state: SettledVersion) -> tuple[AttestationEvidence, ...]:
     """Return a state's attestation results as a PromotionRecord stores them."""
     return tuple(
         AttestationEvidence(scope_label(scope), name, attestation.result, attestation.at)
@@ -88,7 +88,7 @@ def describe_rejection(rejection: Rejection, source: str, commit: str) -> str:
     return f"the rejections of {rejection.environment} cannot be read ({rejection.problem})"
 
 
-def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]) -> str:
+def retest_fix(source: str, state: SettledVersion, rejections: Sequence[Rejection]) -> str:
     """Return the commands that record the missing passes in the environment `source`.
 
     They cover the failed attestations in `rejections`. If there are none, they cover each one that lacks a pass.
@@ -123,12 +123,12 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
     return Sentence("once the tests pass, run ", listed(dict.fromkeys(commands)), notes)
 
 
-def _declared(state: SettledState) -> list[tuple[str, str]]:
+def _declared(state: SettledVersion) -> list[tuple[str, str]]:
     return sorted((scope, name) for scope, names in state.declared.items() for name in names)
 
 
 def _missing_soak_time(
-    state: SettledState, start: Instant, required: timedelta, now: Instant, drifts: Sequence[Drift]
+    state: SettledVersion, start: Instant, required: timedelta, now: Instant, drifts: Sequence[Drift]
 ) -> Iterator[str]:
     """Yield a clause unless one period without drift was long enough. Drift restarts the soak time."""
     unchanged_until = state.soaked_until(now)

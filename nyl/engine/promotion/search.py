@@ -1,4 +1,18 @@
-"""Find the version to promote."""
+"""Find the version that `nyl promote` should copy from a source environment to a target.
+
+Suppose that a PromotionPath (`path`) leads from dev to prod. prod stores a *record* of each promotion, numbered by
+`sequence`. It has received v1 and then v2:
+
+    nyl promote                 `find` returns dev's newest version without `obstacles`, such as v3.
+    nyl promote --revision v1   `restored` is the record of v1, which this rollback repeats. If no reconcile has
+                                deployed v2, the rollback only `withdraws` it.
+
+A version needs the *evidence* that the path requires: attestations and soak time. It is *rejected* if it has failed a
+test in dev or an environment before dev, or if a promotion has rolled any of them or prod back from it. If dev itself
+has gone back from v3, or reverted one of its changes, v3 is *undone*, and is promoted only if the request names it.
+
+A version's ID is its `desired_commit`, a commit of nyl's state. A record has it in `record.state.desired_commit`.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from datetime import timedelta
@@ -18,7 +32,7 @@ from nyl.engine.promotion.requirements import (
     recorded_evidence,
 )
 from nyl.engine.promotion.stages import Stages
-from nyl.engine.promotion.states import SettledState, SettledStates
+from nyl.engine.promotion.states import SettledVersion, SettledVersions
 from nyl.engine.promotion.values import available_values
 from nyl.engine.rules.versions import (
     FailedAttestation,
@@ -34,8 +48,8 @@ from nyl.project.resources import Environment, EvidenceLevel, PromotionPath
 from nyl.state.model.promotions import IgnoredAttestation, PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 
-SEARCHED_STATES = 100
-"""The number of states to consider if the request does not name one."""
+SEARCHED_VERSIONS = 100
+"""The number of versions to consider if the request does not name one."""
 
 
 class PromoteRequest(Struct, frozen=True):
@@ -56,7 +70,7 @@ class PromoteRequest(Struct, frozen=True):
     allows_rejected: bool = False
 
     @property
-    def names_state(self) -> bool:
+    def names_version(self) -> bool:
         """Whether --revision or --state-revision was given."""
         return self.revision is not None or self.state_revision is not None
 
@@ -71,12 +85,12 @@ class Search(Struct, frozen=True, dict=True):
     """Finds the version to promote for one request.
 
     `states` are the source's versions, newest first. `records` has the target's newest record for each path name.
-    `stages` reads the Git history and the stages' states. Without it, the checks that need those find nothing.
+    `stages` reads the history of Git and of the environments. Without it, the checks that need those find nothing.
     """
 
     path: PromotionPath
     request: PromoteRequest
-    states: SettledStates
+    states: SettledVersions
     records: Mapping[str, PromotionRecord]
     now: Instant
     declared_paths: Collection[str]
@@ -95,13 +109,13 @@ class Search(Struct, frozen=True, dict=True):
 
     @property
     def requirements(self) -> Requirements:
-        """The evidence that a state needs."""
+        """The evidence that a version needs."""
         if self.request.waives_evidence:
             return Requirements(EvidenceLevel.PUBLISHED, None, self.request.ignored)
         return Requirements(self.path.evidence, self.path.required_soak_time, self.request.ignored)
 
     @property
-    def newest(self) -> SettledState | None:
+    def newest_candidate(self) -> SettledVersion | None:
         """The newest candidate (see `_candidates`), whether or not it qualifies."""
         return next(self._candidates(), None)
 
@@ -110,13 +124,13 @@ class Search(Struct, frozen=True, dict=True):
         """The earlier record that a rollback returns to, such as that of v1. None for any other request."""
         request = self.request
         previous = self.previous
-        if not (request.names_state and previous and self.stages):
+        if not (request.names_version and previous and self.stages):
             return None
         if previous.rollback and request.selects(previous):
             return previous  # The request repeats the last rollback.
         # A newer commit is not a rollback, and searching for its record would read all of them.
-        if named_state := self.newest:
-            is_older = self.stages.goes_back(named_state.settled.source_commit, previous.source_commit)
+        if named_version := self.newest_candidate:
+            is_older = self.stages.goes_back(named_version.settled.source_commit, previous.source_commit)
             if is_older is False:  # None means that the commits' ancestry does not decide it
                 return None
         selected = filter(request.selects, self.stages.records(self.path))
@@ -138,8 +152,8 @@ class Search(Struct, frozen=True, dict=True):
         environment = self.stages.workspace.worktree.environments[name]
         if any(run.record.operation == "reconcile" for run in target.runs.values()):
             return False  # An interrupted run may have deployed a part of the newer promotion.
-        stored = target.environment_record
-        applied_sequence = (stored.applied_promotion_sequence if stored else None) or 0
+        deployment = target.environment_record
+        applied_sequence = (deployment.applied_promotion_sequence if deployment else None) or 0
         records = self.stages.history(self.path)
         running = next((record for record in records if record.sequence <= applied_sequence), None)
         if running is None or running == self.previous:
@@ -148,45 +162,45 @@ class Search(Struct, frozen=True, dict=True):
             return False  # The target runs a rollback or a hotfix.
         return Version.of(running) == Version.of(restored)
 
-    def find(self) -> SettledState | None:
+    def find(self) -> SettledVersion | None:
         """Return the newest candidate that qualifies, or that is already promoted, even if it has failed since."""
-        return next((state for state in self._candidates() if self.is_promoted(state) or not self.missing(state)), None)
+        return next((each for each in self._candidates() if self.is_promoted(each) or not self.obstacles(each)), None)
 
-    def is_promoted(self, state: SettledState) -> bool:
-        """Return whether promoting a state would not change the record."""
-        return _is_recorded(self.record, self.path, state)
+    def is_promoted(self, version: SettledVersion) -> bool:
+        """Return whether promoting a version would not change the record."""
+        return _is_recorded(self.record, self.path, version)
 
-    def missing(self, state: SettledState) -> tuple[str, ...]:
-        """Return why a state does not qualify: it goes back, is rejected, lacks evidence or was undone."""
-        commit = state.settled.source_commit
+    def obstacles(self, version: SettledVersion) -> tuple[str, ...]:
+        """Return why a version does not qualify: it goes back, is rejected, lacks evidence or was undone."""
+        commit = version.settled.source_commit
         source = self.path.from_environment
-        is_automatic = not self.request.names_state
+        is_automatic = not self.request.names_version
         # A source that deploys an older commit again must not roll the target back.
-        if is_automatic and self.previous and self.goes_back(commit, state=None):
+        if is_automatic and self.previous and self.goes_back(commit, version=None):
             return (f"it would move {self.path.to_environment} back from commit {self.previous.source_commit[:12]}",)
         # The rejections include the failed attestations. `missing_evidence` must ignore those, or it would repeat them.
-        already_reported = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(state))
+        already_reported = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
         requirements = replace(self.requirements, ignored=already_reported)
-        reasons = [describe_rejection(rejection, source, commit) for rejection in self.blocking(self.rejections(state))]
-        reasons += missing_evidence(state, requirements, self.now, state.drifts if requirements.soak_time else ())
-        if not reasons and is_automatic and self.source_rollback(state):
+        reasons = [describe_rejection(each, source, commit) for each in self.blocking(self.rejections(version))]
+        reasons += missing_evidence(version, requirements, self.now, version.drifts if requirements.soak_time else ())
+        if not reasons and is_automatic and self.undone_message(version):
             return (f"{source} has since undone it",)
         return tuple(reasons)
 
     def later_rejections(self, record: PromotionRecord) -> tuple[Rejection, ...]:
         """Return what has rejected a record's version since it was promoted."""
-        state = self.states.named(record.state.desired_commit)
-        found = self.stages.rejections(self.path, Version.of(record), state, record) if self.stages else ()
-        # Leave out the rejections that a person accepted in this promotion. Also leave out unreadable stages: the
-        # target has accepted this version before, so an outage elsewhere must not prevent a rollback to it.
+        version = self.states.named(record.state.desired_commit)
+        found = self.stages.rejections(self.path, Version.of(record), version, record) if self.stages else ()
+        # Leave out the rejections that a person accepted in this promotion. Also leave out unreadable
+        # environments: the target has accepted this version before, so their outage must not prevent a rollback.
         return tuple(each for each in found if not (isinstance(each, UnreadableStage) or is_overridden(each, record)))
 
-    def rejections(self, state: SettledState) -> tuple[Rejection, ...]:
-        """Return what rejects a state's version, in the target, the source or an earlier stage."""
-        commit = state.settled.source_commit
-        version = Version(commit, serialized_values(available_values(self.path, state)))
-        from_stages = self.stages.rejections(self.path, version, state) if self.stages else ()
-        # The stages look up failed tests by source commit. Add each `fail` that is stored with the state's own
+    def rejections(self, version: SettledVersion) -> tuple[Rejection, ...]:
+        """Return what rejects a version, in the target, the source or an environment before it."""
+        commit = version.settled.source_commit
+        commit_and_values = Version(commit, serialized_values(available_values(self.path, version)))
+        from_stages = self.stages.rejections(self.path, commit_and_values, version) if self.stages else ()
+        # `stages` looks up failed tests by source commit. Add each `fail` that is stored with the version's own
         # receipts, even if it was recorded for another commit, or another deployment of this commit has passed since.
         source = self.path.from_environment
         already_found = {
@@ -194,11 +208,11 @@ class Search(Struct, frozen=True, dict=True):
             for each in from_stages
             if isinstance(each, FailedAttestation) and each.environment == source
         }
-        only_in_state = failures(state) - already_found
+        only_in_version = failures(version) - already_found
         stored_failures = [
             FailedAttestation(source, each.scope, each.name, commit, each.at)
-            for each in recorded_evidence(state)
-            if (each.scope, each.name) in only_in_state
+            for each in recorded_evidence(version)
+            if (each.scope, each.name) in only_in_version
         ]
         return (*stored_failures, *from_stages)
 
@@ -213,53 +227,53 @@ class Search(Struct, frozen=True, dict=True):
 
         return tuple(each for each in rejections if not is_ignored(each))
 
-    def goes_back(self, commit: str, state: SettledState | None) -> bool:
+    def goes_back(self, commit: str, version: SettledVersion | None) -> bool:
         """Return whether a commit is older than that of the `previous` promotion.
 
-        Git ancestry decides if it can. Otherwise, the commit's `state` must have settled before the promoted one.
-        With `state=None`, only ancestry counts.
+        Git ancestry decides if it can. Otherwise, the commit's `version` must have settled before the promoted one.
+        With `version=None`, only ancestry counts.
         """
         if self.previous is None:
             return False
         is_older = self.stages.goes_back(commit, self.previous.source_commit) if self.stages else None
-        if is_older is not None or state is None:
+        if is_older is not None or version is None:
             return bool(is_older)
         promoted = self.states.named(self.previous.state.desired_commit)
-        return promoted is not None and _settled_before(state, promoted)
+        return promoted is not None and _settled_before(version, promoted)
 
-    def source_rollback(self, state: SettledState) -> str:
-        """Return a message if the source has undone a state, or else an empty string."""
+    def undone_message(self, version: SettledVersion) -> str:
+        """Return a message if the source has undone a version, or else an empty string."""
         if self.stages is None:
             return ""
-        earlier: list[SettledState] = []
-        if state is not self.states.current:
-            earlier = [other for other in self._recent() if _settled_before(other, state)]
-        if not self.stages.is_undone(self.path.from_environment, state, earlier):
+        earlier: list[SettledVersion] = []
+        if version is not self.states.current:
+            earlier = [other for other in self._recent() if _settled_before(other, version)]
+        if not self.stages.is_undone(self.path.from_environment, version, earlier):
             return ""
-        return f"Environment {self.path.from_environment} has undone commit {state.settled.source_commit[:12]}."
+        return f"Environment {self.path.from_environment} has undone commit {version.settled.source_commit[:12]}."
 
-    def _candidates(self) -> Iterator[SettledState]:
-        """Yield the states that the request names or, if it names none, the recent ones. The newest comes first."""
+    def _candidates(self) -> Iterator[SettledVersion]:
+        """Yield the versions that the request names or, if it names none, the recent ones. The newest comes first."""
         request = self.request
         record = self.record
         if request.state_revision is not None:
             yield from filter(None, [self.states.named(request.state_revision)])
         elif request.revision is not None:
-            yield from (state for state in self.states if state.settled.source_commit.startswith(request.revision))
+            yield from (each for each in self.states if each.settled.source_commit.startswith(request.revision))
         else:
-            for state in self._recent():
-                # Skip the promoted state once the source has moved on. If nothing newer qualifies, `nyl promote` then
+            for version in self._recent():
+                # Skip the promoted version once the source has moved on. If nothing newer qualifies, `nyl promote` then
                 # fails instead of reporting "unchanged".
-                was_promoted = record is not None and record.state.desired_commit == state.desired_commit
-                if not was_promoted or state is self.states.current:
-                    yield state
+                was_promoted = record is not None and record.state.desired_commit == version.desired_commit
+                if not was_promoted or version is self.states.current:
+                    yield version
 
-    def _recent(self) -> Iterator[SettledState]:
-        """Yield the states back to the one that was last promoted."""
+    def _recent(self) -> Iterator[SettledVersion]:
+        """Yield the versions back to the one that was last promoted."""
         previous = self.previous
-        for state in islice(self.states, SEARCHED_STATES):
-            yield state
-            if previous is not None and previous.state.desired_commit == state.desired_commit:
+        for version in islice(self.states, SEARCHED_VERSIONS):
+            yield version
+            if previous is not None and previous.state.desired_commit == version.desired_commit:
                 return
 
 
@@ -272,12 +286,12 @@ def is_applied(record: PromotionRecord, target: StateSnapshot, environment: Envi
     return record.path != environment.source.promotion_path or record.source_commit == stored.source_commit
 
 
-def _settled_before(state: SettledState, other: SettledState) -> bool:
-    return state.position > other.position  # positions count back from the newest commit
+def _settled_before(version: SettledVersion, other: SettledVersion) -> bool:
+    return version.position > other.position  # positions count back from the newest commit
 
 
-def _is_recorded(record: PromotionRecord | None, path: PromotionPath, state: SettledState) -> bool:
-    """Return whether a record has this state, with the values that the path selects now."""
-    if record is None or record.state.desired_commit != state.desired_commit:
+def _is_recorded(record: PromotionRecord | None, path: PromotionPath, version: SettledVersion) -> bool:
+    """Return whether a record has this version, with the values that the path selects now."""
+    if record is None or record.state.desired_commit != version.desired_commit:
         return False
-    return serialized_values(available_values(path, state)) == serialized_values(record.values)
+    return serialized_values(available_values(path, version)) == serialized_values(record.values)

@@ -24,7 +24,7 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.promotion.evidence import EvidenceLog, PastPromotion, summarized_attestation
-from nyl.engine.promotion.states import SettledState, SettledStates, declared_attestations, scope_label
+from nyl.engine.promotion.states import SettledVersion, SettledVersions, declared_attestations, scope_label
 from nyl.engine.rules.versions import (
     Change,
     CommitResult,
@@ -82,7 +82,7 @@ class Stages:
     """The histories of the source repository and of the environments. `read` opens an environment's states."""
 
     workspace: Workspace
-    read: Callable[[Environment], SettledStates]
+    read: Callable[[Environment], SettledVersions]
     _logs: dict[str, EvidenceLog] = field(default_factory=dict)
     _ancestry: dict[tuple[str, str], bool | None] = field(default_factory=dict)
 
@@ -137,7 +137,7 @@ class Stages:
         )
 
     def rejections(
-        self, path: PromotionPath, version: Version, state: SettledState | None, record: PromotionRecord | None = None
+        self, path: PromotionPath, version: Version, state: SettledVersion | None, record: PromotionRecord | None = None
     ) -> tuple[Rejection, ...]:
         """Return the rollbacks, failed attestations and unreadable stages that reject a version for a path's target.
 
@@ -152,21 +152,26 @@ class Stages:
             yield RolledBack(path.to_environment, rollback.sequence, version.commit, rollback.reason)
 
     def _stage_rejections(
-        self, search: _Search, stage: str, commit: str, state: SettledState | None, later_stages: tuple[str, ...] = ()
+        self,
+        search: _Search,
+        upstream: str,
+        commit: str,
+        state: SettledVersion | None,
+        downstream: tuple[str, ...] = (),
     ) -> Iterator[Rejection]:
         """Yield a stage's rejections of a commit, and recursively those of the stages that it came through."""
-        yield from self._failed_attestations(search, stage, commit, state)
-        for path in self.workspace.worktree.paths_to(stage):
+        yield from self._failed_attestations(search, upstream, commit, state)
+        for path in self.workspace.worktree.paths_to(upstream):
             for version, record in self._received_versions(path, commit, state):
                 yield from self._rollbacks(path, version)
                 # A cycle of paths would otherwise be followed forever.
-                if path.from_environment not in later_stages:
+                if path.from_environment not in downstream:
                     yield from self._earlier_stage_rejections(
-                        search, path.from_environment, version.commit, record, (*later_stages, stage)
+                        search, path.from_environment, version.commit, record, (*downstream, upstream)
                     )
 
     def _received_versions(
-        self, path: PromotionPath, commit: str, state: SettledState | None
+        self, path: PromotionPath, commit: str, state: SettledVersion | None
     ) -> Iterator[tuple[Version, PromotionRecord | None]]:
         """Trace `commit` from a path's target back to its source. Yield each version there, with its record if any."""
         project = self.workspace.worktree
@@ -181,24 +186,24 @@ class Stages:
             yield Version(commit), None
 
     def _earlier_stage_rejections(
-        self, search: _Search, stage: str, commit: str, record: PromotionRecord | None, later_stages: tuple[str, ...]
+        self, search: _Search, upstream: str, commit: str, record: PromotionRecord | None, downstream: tuple[str, ...]
     ) -> list[Rejection]:
         """Return `_stage_rejections`, except those that a person overrode in `record`, the promotion from the stage."""
-        if stage not in self.workspace.worktree.environments:
+        if upstream not in self.workspace.worktree.environments:
             return []
         try:
-            state = self.log(stage).states.named(record.state.desired_commit) if record else None
-            found = list(self._stage_rejections(search, stage, commit, state, later_stages))
+            state = self.log(upstream).states.named(record.state.desired_commit) if record else None
+            found = list(self._stage_rejections(search, upstream, commit, state, downstream))
         except NylError as error:
             if error.diagnostic.code is Code.RUN_CANCELLED:
                 raise
             # An outage must not hide a rejection, so a stage that cannot be read rejects the version.
             is_deleted = error.diagnostic.code is Code.STATE_MISSING
-            return [] if is_deleted else [UnreadableStage(stage, error.diagnostic.message.rstrip("."))]
+            return [] if is_deleted else [UnreadableStage(upstream, error.diagnostic.message.rstrip("."))]
         return [rejection for rejection in found if not (record and is_overridden(rejection, record))]
 
     def _failed_attestations(
-        self, search: _Search, environment: str, commit: str, state: SettledState | None
+        self, search: _Search, environment: str, commit: str, state: SettledVersion | None
     ) -> Iterator[FailedAttestation]:
         """Yield the failed attestations of one environment that apply to a commit."""
         declared = state.declared if state else declared_attestations(self.log(environment).states.snapshot)
@@ -210,7 +215,7 @@ class Stages:
                 yield FailedAttestation(environment, scope_label(scope), name, failure.commit, failure.attestation.at)
 
     def _applicable_failure(
-        self, search: _Search, environment: str, commit: str, state: SettledState | None, scope: str, name: str
+        self, search: _Search, environment: str, commit: str, state: SettledVersion | None, scope: str, name: str
     ) -> CommitResult | None:
         """Return the `fail` of one attestation that a commit has received or inherits, if any."""
         log = self.log(environment)
@@ -240,7 +245,7 @@ class Stages:
         records = chain(added, self.history(path))
         return summarize_rollbacks(records, path.from_environment, (path.name, *removed_paths))
 
-    def failure_summaries(self, path: PromotionPath, state: SettledState) -> tuple[FailureSummary, ...]:
+    def failure_summaries(self, path: PromotionPath, state: SettledVersion) -> tuple[FailureSummary, ...]:
         """Summarize each stage that a state of the path's source came through, and that declares attestations."""
         search = _Search(path, record=None)
         # The search runs only to fill `search.visited`. Its rejections are not needed.
@@ -282,7 +287,7 @@ class Stages:
                     return summary
         return None
 
-    def is_undone(self, environment: str, state: SettledState, earlier: Sequence[SettledState]) -> bool:
+    def is_undone(self, environment: str, state: SettledVersion, earlier: Sequence[SettledVersion]) -> bool:
         """Return whether an environment has since returned to an older commit, or reverted one of a state's changes.
 
         The state's changes are its differences from the `earlier` states, which are ordered newest first.
@@ -303,7 +308,11 @@ class Stages:
         return self._reverts_inputs(snapshot, record, state, earlier)
 
     def _reverts_inputs(
-        self, snapshot: StateSnapshot, record: EnvironmentRecord, state: SettledState, earlier: Sequence[SettledState]
+        self,
+        snapshot: StateSnapshot,
+        record: EnvironmentRecord,
+        state: SettledVersion,
+        earlier: Sequence[SettledVersion],
     ) -> bool:
         """Return whether the present `snapshot` reverts a change that `state` made to a file, field or value."""
 
@@ -356,7 +365,7 @@ def _has_same_key(one: DesiredUnit | None, other: DesiredUnit | None) -> bool:
     return (one.execution_key if one else None) == (other.execution_key if other else None)
 
 
-def _state_inputs(state: SettledState, units: set[str]) -> _Inputs:
+def _state_inputs(state: SettledVersion, units: set[str]) -> _Inputs:
     return _inputs({unit: state.desired(unit) for unit in units}, state.promotions)
 
 

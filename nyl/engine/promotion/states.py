@@ -4,12 +4,12 @@ nyl's state has two refs. The desired ref has the units' specs and the environme
 the receipts and attestations. A `Revision` is a commit of either. Its trailers name the command and run that wrote it.
 
 In an environment that has attestations or is promoted from, a complete reconcile writes the field `settled` to that
-record. Each commit that adds or changes the field starts a version, which the code calls a `SettledState`:
+record. Each commit that adds or changes the field starts a version:
 
     desired     d1: settled on commit A                       d2: settled on commit B
     observed    o1: receipts of A        o2: `qa` passes      o3: receipts of B
 
-`SettledStates` lists d2 and d1. The `SettledState` of d1 lasts through o1 and o2, so it has the pass. It *ends* at o3,
+`SettledVersions` lists d2 and d1. The version of d1 lasts through o1 and o2, so it has the pass. It *ends* at o3,
 where a receipt changes. Both refs are read from the tip backwards, so o3 has the `position` 0, and o1 has 2.
 
 `snapshot` has nyl's state at the refs' tips. An attestation's *scope* is its unit's name, or `ENVIRONMENT_SCOPE`.
@@ -78,7 +78,7 @@ class AnnouncedFailure(NamedTuple):
     attestation: Attestation
 
 
-class SettledStates:
+class SettledVersions:
     """An environment's versions as of `snapshot`, newest first.
 
     Iteration deepens a shallow clone as needed, and can raise NYL-SOURCE-MISSING and NYL-REMOTE-UNAVAILABLE.
@@ -89,20 +89,20 @@ class SettledStates:
         self.reader = RevisionReader(store.access)
         self.desired = Timeline(store.access, snapshot.desired_commit, FileRole.DESIRED)
         self.observed = Timeline(store.access, snapshot.observed_commit, FileRole.OBSERVED)
-        self._states: dict[str, SettledState | None] = {}
+        self._states: dict[str, SettledVersion | None] = {}
         self._announced: dict[str, AnnouncedFailure | None] = {}
 
-    def __iter__(self) -> Iterator["SettledState"]:
+    def __iter__(self) -> Iterator["SettledVersion"]:
         return filter(None, map(self._state, self.desired))
 
     @cached_property
-    def current(self) -> "SettledState | None":
+    def current(self) -> "SettledVersion | None":
         """The version that the environment has now, if it is settled."""
         settled = self.snapshot.settled
         newest = next(iter(self), None) if settled else None
         return newest if newest and newest.settled == settled else None
 
-    def named(self, desired_commit: str) -> "SettledState | None":
+    def named(self, desired_commit: str) -> "SettledVersion | None":
         """Return the version of a full or abbreviated desired commit, at any age."""
         revision = next((revision for revision in self.desired if revision.commit.startswith(desired_commit)), None)
         return self._state(revision) if revision else None
@@ -137,12 +137,12 @@ class SettledStates:
         scope = entry.get("unit", ENVIRONMENT_SCOPE)
         return AnnouncedFailure(scope, entry["name"], revision.trailers[SOURCE_COMMIT], result)
 
-    def _state(self, revision: Revision) -> "SettledState | None":
+    def _state(self, revision: Revision) -> "SettledVersion | None":
         if revision.commit not in self._states:
             self._states[revision.commit] = self._read_state(revision)
         return self._states[revision.commit]
 
-    def _read_state(self, revision: Revision) -> "SettledState | None":
+    def _read_state(self, revision: Revision) -> "SettledVersion | None":
         """Return the version that a desired commit starts, if any."""
         record = self._record_if_settled(revision)
         # An older nyl release may have changed the source commit without clearing `settled`.
@@ -153,7 +153,7 @@ class SettledStates:
         if RUN_ID not in revision.trailers or (previous and previous.settled == record.settled):
             return None
         observed = self._observed_revision(revision)
-        return SettledState(record.settled, record, self, revision, observed) if observed else None
+        return SettledVersion(record.settled, record, self, revision, observed) if observed else None
 
     def _record_if_settled(self, revision: Revision | None) -> EnvironmentRecord | None:
         """Return the environment's record, or None without parsing it if its text lacks the word `settled`."""
@@ -178,13 +178,13 @@ def scope_label(scope: str) -> str:
 
 
 def declared_attestations(snapshot: StateSnapshot) -> dict[str, tuple[str, ...]]:
-    """Return the attestation names that are declared now, like `SettledState.declared`."""
+    """Return the attestation names that are declared now, like `SettledVersion.declared`."""
     record = snapshot.environment_record
     units = {unit: snapshot.desired[unit] for unit in (record.ownership if record else ()) if unit in snapshot.desired}
     return _declared(record, units)
 
 
-def unsettled_reason(states: SettledStates) -> str:
+def unsettled_reason(states: SettledVersions) -> str:
     """Return a sentence that lists the units that are not current."""
     snapshot = states.snapshot
     record = states.snapshot.environment_record
@@ -201,7 +201,7 @@ def unsettled_reason(states: SettledStates) -> str:
 
 
 @dataclass(frozen=True, eq=False)
-class SettledState:
+class SettledVersion:
     """A version: a source commit that ran completely, with its receipts and attestations.
 
     Documents are read on demand. `declared` lists the attestations that should be tested, `results` has the stored
@@ -210,7 +210,7 @@ class SettledState:
 
     settled: Settled
     record: EnvironmentRecord
-    _states: SettledStates
+    _states: SettledVersions
     _desired: Revision
     _observed: Revision
 
@@ -416,7 +416,7 @@ def _declared(record: EnvironmentRecord | None, units: Mapping[str, DesiredUnit]
     return {scope: names for scope, names in declared.items() if names}
 
 
-def _waiting_units(states: SettledStates) -> dict[str, str]:
+def _waiting_units(states: SettledVersions) -> dict[str, str]:
     """Return the results of waiting units from the last reconcile's message, because their documents do not change."""
     for revision in states.desired:
         trailers = revision.trailers

@@ -7,8 +7,6 @@ into an environment are numbered by their `sequence`.
 A `ready` version can still fail `nyl promote`'s validation of the target, as when its units read a value that the path
 no longer has. Finding that out would mean fetching and rendering the version's commit. Missing values are therefore
 checked only if the path promotes no commit, because the target's units are then those that the status already has.
-
-`States` reads nyl's state of each environment, whereas a `SettledState` is one version of the path's source.
 """
 
 from collections.abc import Callable, Sequence
@@ -27,7 +25,7 @@ from nyl.engine.promotion.decision import read_states
 from nyl.engine.promotion.refusals import rejection_notice
 from nyl.engine.promotion.search import PromoteRequest, Search, is_applied
 from nyl.engine.promotion.stages import Stages
-from nyl.engine.promotion.states import SettledState, unsettled_reason
+from nyl.engine.promotion.states import SettledVersion, unsettled_reason
 from nyl.engine.promotion.values import lacking_values
 from nyl.engine.rules.deployment import deployment_problem
 from nyl.project.resources import Environment, PromotionPath
@@ -137,17 +135,17 @@ def _with_pending(
     source_versions = search.states
     if source_versions.current is None:
         status = replace(status, detail=unsettled_reason(source_versions))
-    newest = search.newest
+    newest = search.newest_candidate
     if newest is None or search.is_promoted(newest):
         return status
     # After a rollback, a newer commit may still contain the change that was rolled back, so never call it ready.
     if search.previous and search.previous.pauses:  # the last promotion was a rollback of a deployed version
-        waits_for = (*search.missing(newest), "`nyl promote` requires --revision and --reason after a rollback")
+        waits_for = (*search.obstacles(newest), "`nyl promote` requires --revision and --reason after a rollback")
         return replace(status, waiting=_pending(newest, waits_for))
     if is_paused:  # the environment is paused by another rollback, such as one with --source
-        waits_for = (*search.missing(newest), "after a rollback, promote it only if it has a fix or a revert")
+        waits_for = (*search.obstacles(newest), "after a rollback, promote it only if it has a fix or a revert")
         return replace(status, waiting=_pending(newest, waits_for))
-    if missing := search.missing(newest):
+    if missing := search.obstacles(newest):
         status = replace(status, waiting=_pending(newest, missing))
     ready = search.find()
     if ready is None:
@@ -158,7 +156,7 @@ def _with_pending(
     return replace(status, ready=_pending(ready), command=Sentence(command("promote", path=status.path)))
 
 
-def _lacking_values_in_use(path: PromotionPath, version: SettledState, prepare: Prepare) -> list[str]:
+def _lacking_values_in_use(path: PromotionPath, version: SettledVersion, prepare: Prepare) -> list[str]:
     """Return the names of the values that the target's units read from a path, and that a version lacks."""
     lacking = lacking_values(path, version)
     if not lacking:
@@ -169,5 +167,5 @@ def _lacking_values_in_use(path: PromotionPath, version: SettledState, prepare: 
     return []
 
 
-def _pending(version: SettledState, waits_for: tuple[str, ...] = ()) -> PendingPromotion:
+def _pending(version: SettledVersion, waits_for: tuple[str, ...] = ()) -> PendingPromotion:
     return PendingPromotion(version.settled.source_commit, version.desired_commit, waits_for)

@@ -14,7 +14,7 @@ from nyl.engine.promotion.decision import decide
 from nyl.engine.promotion.records import promotion_record, with_summaries
 from nyl.engine.promotion.search import PromoteRequest, Search
 from nyl.engine.promotion.stages import Stages
-from nyl.engine.promotion.states import SettledStates
+from nyl.engine.promotion.states import SettledVersions
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.deployment import settle
 from nyl.engine.rules.versions import goes_back
@@ -81,7 +81,7 @@ class _Objects:
         return [path for path in {*before, *after} if before.get(path) != after.get(path)]
 
 
-class _States(SettledStates):
+class _States(SettledVersions):
     def __init__(self, history: "History") -> None:
         super().__init__(SimpleNamespace(access=None), history.snapshot)
         self.reader = RevisionReader(_Objects(history.desired + history.observed))
@@ -100,7 +100,7 @@ class History:
         self.hours = 0
 
     @property
-    def states(self) -> SettledStates:
+    def states(self) -> SettledVersions:
         return _States(self)
 
     def write(self, operation, desired=None, observed=None, summary=None, trailers=None) -> "History":
@@ -233,7 +233,7 @@ class Pipeline:
         )
         return self.stages_type(SimpleNamespace(worktree=project), self._read)
 
-    def _read(self, environment: Any) -> SettledStates:
+    def _read(self, environment: Any) -> SettledVersions:
         if environment.name in self.errors:
             raise self.errors[environment.name]
         return getattr(self, environment.name).states
