@@ -18,14 +18,14 @@ from scripts.benchmarks.action_install import action_install
 from scripts.benchmarks.age import age
 from scripts.benchmarks.aws_provider import aws_provider
 from scripts.benchmarks.charts import chart_counts, real_charts
-from scripts.benchmarks.commands import command_reads, commands
+from scripts.benchmarks.commands import command_reads, commands, unchanged_commands
 from scripts.benchmarks.growth import growth
 from scripts.benchmarks.images import image_plans, images
 from scripts.benchmarks.installs import install_nyl
 from scripts.benchmarks.memory import memory
 from scripts.benchmarks.network import network
 from scripts.benchmarks.previews import previews
-from scripts.benchmarks.pull_requests import pull_request
+from scripts.benchmarks.pull_requests import pull_request, pull_request_against_release
 from scripts.benchmarks.rows import Bench, Row
 from scripts.benchmarks.stalled_teams import stalled_teams
 from scripts.benchmarks.start import start
@@ -57,6 +57,8 @@ BENCHMARKS: _Groups = {
     "aws": aws_provider,
     "real-charts": real_charts,
     "command-reads": command_reads,
+    "unchanged": unchanged_commands,
+    "unchanged-roots": pull_request_against_release,
     "growth": growth,
     "start": start,
 }
@@ -84,7 +86,7 @@ def _options() -> argparse.Namespace:
         "--release",
         default=Bench.release,
         metavar="VERSION",
-        help="the baseline of `memory`, `command-reads`, `real-charts` and `start`",
+        help="the baseline of the groups that compare with a release (default: the latest)",
     )
     parser.add_argument("--charts", type=Path, metavar="DIR", help="NAME.tgz and NAME.yaml files for `real-charts`")
     parser.add_argument(

@@ -54,6 +54,16 @@ def command_reads(bench: Bench) -> Iterator[Row]:
         yield bench.ratio(job, taken, bench.release, released)
 
 
+def unchanged_commands(bench: Bench) -> Iterator[Row]:
+    """A reconcile of --units unchanged Commands against that of --release."""
+    release = install_release(bench.folder / "unchanged-release", bench.release)
+    current = NylWorld.lay(bench.folder / "unchanged", bench.nyl, bench.units)
+    released = NylWorld.lay(bench.folder / "unchanged-released", release, bench.units)
+    # The first round runs the units, and does not count.
+    taken, baseline = in_turns(current.reconcile(), released.reconcile(), bench.rounds)
+    yield bench.cpu_ratio(f"reconcile of {bench.units:,} unchanged Commands", taken, bench.release, baseline, 1.05)
+
+
 def _monorepo(folder: Path, nyl: Path) -> NylWorld:
     """Create 100 Commands that each read the 100 files of a service."""
     files = monorepo_files()

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Iterator
 from dataclasses import replace
 
+from scripts.benchmarks.installs import install_release
 from scripts.benchmarks.measure import Sample, middle, rotated
 from scripts.benchmarks.root_states import record_as_applied
 from scripts.benchmarks.roots import LARGE_ROOT, lay_roots
@@ -22,12 +23,26 @@ def pull_request(bench: Bench) -> Iterator[Row]:
     roots = bench.units // 5
     large = _PullRequest(bench, roots, LARGE_ROOT)
     tiny = _PullRequest(bench, roots, 1)
-    samples: dict[_PullRequest, list[Sample]] = {large: [], tiny: []}
+    yield _compare(bench, large, "tiny roots", tiny, 1.8)
+
+
+def pull_request_against_release(bench: Bench) -> Iterator[Row]:
+    """The pull request with megabytes of modules, against the same job with --release."""
+    folder = bench.folder / "pull-release"
+    release = replace(bench, folder=folder, nyl=install_release(folder, bench.release))
+    current = replace(bench, folder=bench.folder / "pull-current")
+    roots = bench.units // 5
+    released = _PullRequest(release, roots, LARGE_ROOT)
+    yield _compare(bench, _PullRequest(current, roots, LARGE_ROOT), bench.release, released, 1.05)
+
+
+def _compare(bench: Bench, project: "_PullRequest", baseline_name: str, baseline: "_PullRequest", goal: float) -> Row:
+    samples: dict[_PullRequest, list[Sample]] = {project: [], baseline: []}
     for number in range(bench.rounds):
-        for project in rotated(list(samples), number):
-            samples[project].append(project.check())
-    job = f"pull request, {roots} roots with {large.megabytes:.1f} MB of HCL"
-    yield bench.cpu_ratio(job, middle(samples[large]), "tiny roots", middle(samples[tiny]), 1.8)
+        for each in rotated(list(samples), number):
+            samples[each].append(each.check())
+    job = f"pull request, {project.roots} roots with {project.megabytes:.1f} MB of HCL"
+    return bench.cpu_ratio(job, middle(samples[project]), baseline_name, middle(samples[baseline]), goal)
 
 
 class _PullRequest:
@@ -37,7 +52,7 @@ class _PullRequest:
         world = lay_roots(bench.folder / f"pull-{resources}", bench.nyl, roots, _ENVIRONMENTS, resources=resources)
         record_as_applied(world, _ENVIRONMENTS)
         self._world = world
-        self._roots = roots
+        self.roots = roots
         self._runner = replace(world, folder=world.folder / "runner")
         self._saved = world.folder / "saved-cache"
         self.megabytes = sum(file.stat().st_size for file in world.work.glob("*/*/*.tf")) / 1e6
@@ -63,6 +78,6 @@ class _PullRequest:
 
     def _validate_and_plan(self, *options: str) -> Sample:
         validation = self._runner.program("validate").once()
-        plan = self._runner.checked_plan("none", self._roots, _ENVIRONMENTS, "--preview", *options)
+        plan = self._runner.checked_plan("none", self.roots, _ENVIRONMENTS, "--preview", *options)
         peak = max(validation.mebibytes, plan.mebibytes)
         return Sample(validation.seconds + plan.seconds, peak, validation.cpu + plan.cpu)
