@@ -21,16 +21,16 @@ from nyl.engine.prepare.publications import open_carry_files, worktree_session
 from nyl.engine.prepare.validation import tree_problems
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.config import shared_url
-from nyl.kubernetes.adoption.applications import (
+from nyl.kubernetes.adoption.applications import DeclaredApplicationSource, DirectoryOptions
+from nyl.kubernetes.adoption.conversion import Conversion, convert
+from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
+from nyl.kubernetes.adoption.project_files import ConversionOutcome
+from nyl.kubernetes.adoption.search import (
     ApplicationDocument,
-    DeclaredApplicationSource,
-    DirectoryOptions,
     find_applications,
     image_updater_files,
     read_applications,
 )
-from nyl.kubernetes.adoption.conversion import Conversion, ConversionOutcome, convert
-from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.adoption.sources import selects
 from nyl.kubernetes.adoption.targets import TargetChoice
 from nyl.kubernetes.adoption.trial import OverlaidTree, TrialRendering, yaml_files

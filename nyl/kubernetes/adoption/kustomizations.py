@@ -17,13 +17,13 @@ from typing import Any
 from nyl.core.diagnostics import NylError
 from nyl.core.yaml.writer import write
 from nyl.kubernetes.adoption.applications import (
-    KUSTOMIZATION_FILES,
     DeclaredApplicationSource,
     KustomizeOptions,
     NotConvertible,
     read_mapping,
 )
 from nyl.kubernetes.adoption.drafts import Checkout, Draft, SourceAccess, repository_path
+from nyl.kubernetes.adoption.search import KUSTOMIZATION_FILES
 from nyl.kubernetes.model.yaml_reading import read_values, strings_in
 
 _BUILD = re.compile(

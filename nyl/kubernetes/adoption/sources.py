@@ -16,7 +16,6 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.kubernetes.adoption.applications import (
-    KUSTOMIZATION_FILES,
     DeclaredApplicationSource,
     DirectoryOptions,
     NotConvertible,
@@ -26,6 +25,7 @@ from nyl.kubernetes.adoption.applications import (
 from nyl.kubernetes.adoption.charts import add_chart
 from nyl.kubernetes.adoption.drafts import Checkout, Draft, ReviewNote, SourceAccess, repository_path
 from nyl.kubernetes.adoption.kustomizations import add_kustomization, is_kustomize_build
+from nyl.kubernetes.adoption.search import KUSTOMIZATION_FILES
 from nyl.kubernetes.model.yaml_reading import read_manifests
 from nyl.kubernetes.sources.includes import SUFFIXES, IncludeGlobs
 

@@ -27,7 +27,8 @@ from nyl.kubernetes.model.layout import INDEX_PATH
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.model.tree import DesiredFiles, ExistingFiles, RenderedTree, TreeChanges, tree_changes
 from nyl.kubernetes.publication.applications import ReadFiles, TreeFiles
-from nyl.kubernetes.publication.removals import namespace_errors, outliving_files
+from nyl.kubernetes.publication.removals import outliving_files
+from nyl.kubernetes.publication.used_namespaces import namespace_errors
 from nyl.project.unreadable import Unreadable, UnreadableCause
 
 _REMOTE_PREFIX = re.compile(r"^@git/.*?@[0-9a-f]{40,64}/")

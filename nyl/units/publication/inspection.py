@@ -20,17 +20,9 @@ from nyl.units.context import show_progress
 from nyl.units.publication.health import Rollout, State, UnhealthyApplication
 from nyl.units.publication.kubectl import ClusterClient, QueryFailed, QueryTooWide
 from nyl.units.publication.live import LiveApplication, Obstacle, Resource
-from nyl.units.publication.pods import (
-    NamespaceListing,
-    PodProblem,
-    WarningEvent,
-    Workload,
-    is_long_running,
-    may_be_crash_looping,
-    pod_problem,
-    runs_pods,
-)
+from nyl.units.publication.pods import is_long_running, may_be_crash_looping, pod_problem, runs_pods
 from nyl.units.publication.suspects import candidates, explained
+from nyl.units.publication.workloads import NamespaceListing, PodProblem, WarningEvent, Workload
 
 _MAX_EXPLAINED = 10
 _UNCHECKED = "Argo CD reports it as healthy, but nyl cannot check for a crash loop"

@@ -36,7 +36,7 @@ from nyl.units.publication.health import (
 from nyl.units.publication.inspection import PodInspector
 from nyl.units.publication.kubectl import ClusterClient, QueryFailed, argocd_context, polls
 from nyl.units.publication.live import REFRESH, LiveApplication
-from nyl.units.publication.pods import STABLE_AFTER
+from nyl.units.publication.workloads import STABLE_AFTER
 from nyl.units.source_project import SourceProject
 
 _MAX_FAILED_QUERIES = 5

@@ -18,7 +18,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.units.publication.health import State, UnhealthyApplication
 from nyl.units.publication.live import Fields, Obstacle, Resource, one_line
-from nyl.units.publication.pods import PodProblem
+from nyl.units.publication.workloads import PodProblem
 
 _MAX_LISTED = 3
 _WORKLOAD_GROUPS = ("apps", "batch", "autoscaling")

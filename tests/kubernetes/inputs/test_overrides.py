@@ -7,15 +7,9 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.kubernetes.inputs.command_line import binding_group, check_overrides, read_overrides, unbound_inputs
 from nyl.kubernetes.inputs.reading import InputSource
-from nyl.kubernetes.inputs.resolution import (
-    EffectiveInput,
-    binding_group,
-    check_overrides,
-    read_overrides,
-    resolve_release,
-    unbound_inputs,
-)
+from nyl.kubernetes.inputs.resolution import EffectiveInput, resolve_release
 from tests.kubernetes.inputs.builders import WEB, HeldSources, context, release, target
 
 WITH_DEFAULTS = {"image": {"type": "string"}, "replicas": {"type": "integer", "default": 2}}

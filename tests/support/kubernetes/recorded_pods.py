@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from nyl.units.publication.pods import WarningEvent, Workload
+from nyl.units.publication.workloads import WarningEvent, Workload
 from tests.support.kubernetes.live import ArgoCD
 from tests.support.servers.workloads import now
 

@@ -1,0 +1,173 @@
+"""Lay out files."""
+
+import json
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.kubernetes.adoption.applications import (
+    Application,
+    NotConvertible,
+)
+from nyl.kubernetes.adoption.documents import (
+    documents_text,
+    group_spec,
+    group_text,
+    release_text,
+)
+from nyl.kubernetes.adoption.drafts import Draft
+from nyl.kubernetes.adoption.search import ApplicationDocument
+from nyl.kubernetes.adoption.targets import (
+    TargetChoice,
+    resource,
+    resource_name,
+    unique_name,
+)
+from nyl.kubernetes.declared.groups import GROUP_FILE_STEM
+from nyl.kubernetes.declared.session import RenderSession
+from nyl.kubernetes.model.manifests import ObjectIdentity
+from nyl.kubernetes.model.resources import ProjectManagement
+
+_DIRECTORIES = ("applications", "releases")
+
+
+@dataclass
+class ConversionOutcome:
+    """The result for one Application, which the steps of `convert` fill in.
+
+    With a `draft`, the Application is converted, and with a `problem`, it is skipped. With neither, nyl already
+    generates it, or it repeats an earlier Application.
+    """
+
+    document: ApplicationDocument
+    application: Application | None = None
+    target: TargetChoice | None = None
+    draft: Draft | None = None
+    problem: Diagnostic | None = None
+    secrets: Sequence[str] = ()
+    """The fields whose values were replaced with a placeholder."""
+    settings: Mapping[str, Any] = field(default_factory=dict)
+    """The settings that the Release's group needs, such as the sync policy."""
+    objects: Sequence[ObjectIdentity] = ()
+
+    def skip(self, error: NylError) -> None:
+        """Record why the Application is not converted."""
+        self.draft = None
+        self.problem = error.diagnostic
+
+    @contextmanager
+    def skipping_on_error(self) -> Iterator[None]:
+        """Skip the Application if a step of its conversion fails, even unexpectedly."""
+        try:
+            yield
+        except NylError as error:
+            self.skip(error)
+        except Exception as error:
+            self.skip(NotConvertible(f"Its conversion failed: {type(error).__name__}: {error}."))
+
+
+def _assign_group_directories(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> None:
+    """Give the drafts with the same target, Argo CD project and settings one directory, named after the project."""
+    groups: dict[tuple[str, str, str], list[Draft]] = {}
+    for outcome in outcomes:
+        if outcome.draft and outcome.target:
+            project = outcome.draft.application.spec.project
+            settings = json.dumps(outcome.settings, sort_keys=True)
+            groups.setdefault((outcome.target.name, project, settings), []).append(outcome.draft)
+    target_names = {*session.declarations.targets, *(target for target, _, _ in groups)}
+    root = _groups_directory(session)
+    existing_entries = {path[len(root) + 1 :].partition("/")[0] for path, _ in session.tree.under(root)}
+    taken = {*session.declarations.groups, *existing_entries}
+    # If several groups want the same name, the largest gets it without a suffix.
+    for key in sorted(groups, key=lambda key: (-len(groups[key]), key)):
+        target, project, _ = key
+        drafts = groups[key]
+        name = resource_name(f"{target}-{project}" if len(target_names) > 1 else project)
+        if name in taken and len(drafts) == 1:
+            name = resource_name(f"{name}-{drafts[0].name}")
+        name = unique_name(name, taken)
+        taken.add(name)
+        for draft in drafts:
+            draft.directory = f"{root}/{name}"
+
+
+def _groups_directory(session: RenderSession) -> str:
+    """Return the parent directory for new groups. One with files but no groups is avoided: Argo CD may sync it."""
+    tree = session.tree
+    group_files = [group.location.file for group in session.declarations.groups.values()]
+    for name in _DIRECTORIES:
+        path = posixpath.join(tree.project_folder, name)
+        is_new = not any(tree.under(path))
+        if is_new or any(file.startswith(f"{path}/") for file in group_files):
+            return path
+    return posixpath.join(tree.project_folder, "nyl-releases")
+
+
+def _project_files(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> Iterator[tuple[str, bytes]]:
+    """Yield the path and content of each group, Release, supporting file and new target."""
+    groups: dict[str, list[ConversionOutcome]] = {}
+    for outcome in outcomes:
+        if outcome.draft is not None:
+            groups.setdefault(outcome.draft.directory, []).append(outcome)
+    projects = _ProjectDefinitions(session)
+    new_resources: dict[str, list[Mapping[str, Any]]] = {}
+    for directory, members in sorted(groups.items()):
+        target = members[0].target
+        assert target is not None
+        # Targets can share a Cluster or ArgoCDInstance, which only the first target's file declares.
+        declared = [item for items in new_resources.values() for item in items]
+        new_resources.setdefault(target.name, []).extend(item for item in target.resources if item not in declared)
+        yield from _group_files(directory, members, target, projects)
+    for name, resources in new_resources.items():
+        if resources:
+            path = posixpath.join(session.tree.project_folder, f"targets/{name}.yaml")
+            yield path, documents_text(resources).encode()
+
+
+def _group_files(
+    directory: str, members: Sequence[ConversionOutcome], target: TargetChoice, projects: "_ProjectDefinitions"
+) -> Iterator[tuple[str, bytes]]:
+    """Yield a directory's `_application-group.yaml`, and its Releases with their supporting files."""
+    drafts = [member.draft for member in members if member.draft]
+    project_ref, new_definitions = projects.reference(drafts[0].application.spec.project)
+    spec = group_spec({**project_ref, **members[0].settings}, drafts)
+    group = resource("ApplicationGroup", posixpath.basename(directory), spec, target.labels)
+    text = documents_text(new_definitions) + "---\n" if new_definitions else ""
+    text += group_text(group, drafts)
+    yield f"{directory}/{GROUP_FILE_STEM}.yaml", text.encode()
+    for draft in drafts:
+        yield draft.file, release_text(draft, spec).encode()
+        yield from draft.files.items()
+
+
+class _ProjectDefinitions:
+    """Finds or creates the AppProjectDefinition through which a group refers to an Argo CD project.
+
+    A new definition is `External`: the AppProject already exists, and nyl does not take over its management.
+    """
+
+    def __init__(self, session: RenderSession) -> None:
+        # The AppProject's name -> its definition's name.
+        self._names = {
+            (definition.manifest.get("metadata") or {}).get("name", name): name
+            for name, definition in session.declarations.projects.items()
+        }
+
+    def reference(self, project: str) -> tuple[dict[str, str], list[dict[str, Any]]]:
+        """Return a group's `projectRef` field, and the definition if it is new."""
+        if project in ("", "default"):
+            return {}, []
+        if project in self._names:
+            return {"projectRef": self._names[project]}, []
+        name = self._names[project] = unique_name(resource_name(project), self._names.values())
+        spec: dict[str, Any] = {"management": ProjectManagement.EXTERNAL.value}
+        if name != project:
+            spec["manifest"] = {
+                "apiVersion": "argoproj.io/v1alpha1",
+                "kind": "AppProject",
+                "metadata": {"name": project},
+            }
+        return {"projectRef": name}, [resource("AppProjectDefinition", name, spec)]

@@ -1,0 +1,143 @@
+"""Containers."""
+
+import re
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+
+from nyl.core.structs import replace
+from nyl.core.text import counted
+from nyl.units.publication.health import State
+from nyl.units.publication.live import one_line
+from nyl.units.publication.workloads import (
+    _NEVER,
+    STABLE_AFTER,
+    PodProblem,
+    WarningEvent,
+    Workload,
+    _Container,
+    _describe_command,
+    _latest_event,
+    _StateDetails,
+)
+
+_RESTARTS_OF_A_LOOP = 3
+_EXIT_CODES_OF_A_STOP = (0, 137, 143)
+"""The exit codes after a graceful shutdown, SIGKILL and SIGTERM."""
+_CONFIGURATION_ERRORS = (
+    "ErrImagePull",
+    "ImagePullBackOff",
+    "InvalidImageName",
+    "ErrImageNeverPull",
+    "CreateContainerConfigError",
+)
+_RESTARTING_PROBES = ("Liveness probe", "Startup probe")
+_PROBES = ("Readiness probe", *_RESTARTING_PROBES)
+_SAFE_TO_QUOTE = re.compile(
+    r"HTTP probe failed with statuscode: \d{3}|connection refused|context deadline exceeded|timed out|"
+    "executable file not found|no such file or directory|permission denied"
+)
+
+
+def _container_problems(pod: Workload, events: Sequence[WarningEvent], now: datetime) -> Iterator[PodProblem]:
+    status = pod.status
+    # kubelet marks an init container as ready when it has succeeded.
+    initializing = [each for each in status.init_container_statuses if not (each.ready and each.state.terminated)]
+    for noun, containers in (("init container", initializing), ("container", status.container_statuses)):
+        for container in containers:
+            # An event's field path looks like `spec.containers{web}`.
+            own_events = [each for each in events if each.involved_object.field_path.endswith(f"{{{container.name}}}")]
+            if problem := _container_problem(pod, container, own_events, now):
+                yield replace(problem, text=f"{noun} {container.name} {problem.text}")
+
+
+def _container_problem(
+    pod: Workload, container: _Container, events: Sequence[WarningEvent], now: datetime
+) -> PodProblem | None:
+    """Return a problem such as "cannot start: …", to which the caller prepends the container's name.
+
+    `events` are those of all containers with this name, including the containers of other Pods.
+    """
+    if container.is_being_created:
+        return None
+    state = container.state
+    if state.waiting and state.waiting.reason in _CONFIGURATION_ERRORS:
+        return PodProblem(f"cannot start: {one_line(state.waiting.message)}", _describe_command(pod))
+    if crash := _crash(pod, container, events, now):
+        return crash
+    if state.waiting:
+        return PodProblem(
+            f"cannot start: {state.waiting.reason}{_safe_excerpt(state.waiting.message)}", _describe_command(pod)
+        )
+    if container.ready or not state.running:
+        return None
+    probe = _failed_probe(pod, events, _PROBES, since=state.running.started_at)
+    return PodProblem(f"fails {probe}", _describe_command(pod)) if probe else None
+
+
+def _crash(pod: Workload, container: _Container, events: Sequence[WarningEvent], now: datetime) -> PodProblem | None:
+    """Describe the container's latest exit, unless it was a task's success or the container has recovered.
+
+    Looking for CrashLoopBackOff is not enough, because kubelet can report `terminated` for most of the back-off.
+    """
+    running = container.state.running
+    if running and now - (running.started_at or _NEVER) >= STABLE_AFTER:
+        return None
+    runs = [each for each in (container.state.terminated, container.last_state.terminated) if each]
+    if running and container.restart_count and not runs:  # kubelet's garbage collection has removed the previous run.
+        text = f"has just started again; {counted(container.restart_count, 'restart')}"
+        return PodProblem(text, _describe_command(pod), State.PROGRESSING)
+    if not runs:
+        return None
+    last = runs[0]  # The most recent run comes first.
+    has_succeeded = last.exit_code == 0 and (pod.status.phase == "Succeeded" or not container.restart_count)
+    if has_succeeded:
+        return None
+    return _exit_problem(pod, container, last, events, _state_after_crash(runs, container))
+
+
+def _exit_problem(
+    pod: Workload, container: _Container, last: _StateDetails, events: Sequence[WarningEvent], state: State
+) -> PodProblem:
+    restarts = f"; {counted(container.restart_count, 'restart')}" if container.restart_count else ""
+    if last.reason == "OOMKilled":
+        return PodProblem(f"ran out of memory and was OOMKilled{restarts}", _describe_command(pod), state)
+    if last.reason == "StartError":
+        return PodProblem(
+            f"cannot start its command{_safe_excerpt(last.message)}{restarts}", _describe_command(pod), state
+        )
+    # kubelet throttles a Pod's events after a few restarts. If the container was stopped, as kubelet does after a
+    # failed probe, the probe's event from an earlier run therefore counts too.
+    since = None if last.exit_code in _EXIT_CODES_OF_A_STOP else last.started_at
+    probe = _failed_probe(pod, events, _RESTARTING_PROBES, since)
+    if last.was_complete and not probe:
+        state = State.HEALTHY
+    cause = f" after failing {probe}" if probe else ""
+    logs = f"logs {pod.metadata.name} -c {container.name}"
+    return PodProblem(f"exited with code {last.exit_code}{cause}{restarts}", logs, state)
+
+
+def _state_after_crash(runs: Sequence[_StateDetails], container: _Container) -> State:
+    """Decide whether a crash is a loop. The restart count may be months old, so the latest runs must be short too."""
+    if not all(run.was_short for run in runs):
+        return State.HEALTHY
+    if container.restart_count >= _RESTARTS_OF_A_LOOP and not container.state.running:
+        return State.DEGRADED
+    return State.PROGRESSING
+
+
+def _failed_probe(
+    pod: Workload, events: Sequence[WarningEvent], probes: tuple[str, ...], since: datetime | None
+) -> str:
+    """Name the probe among `probes` that failed last, such as "its liveness probe". Return '' if none failed.
+
+    Failures before `since` are ignored.
+    """
+    event = _latest_event([each for each in events if each.message.startswith(probes)], pod, "Unhealthy")
+    if event is None or (event.last_timestamp or _NEVER) < (since or _NEVER):
+        return ""
+    return f"its {event.message.split()[0].lower()} probe{_safe_excerpt(event.message)}"
+
+
+def _safe_excerpt(message: str) -> str:
+    match = _SAFE_TO_QUOTE.search(message)
+    return f": {match[0]}" if match else ""

@@ -1,0 +1,158 @@
+"""Fields."""
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+
+from msgspec import Struct
+
+from nyl.units.publication.health import State
+from nyl.units.publication.live import Fields
+
+STABLE_AFTER = timedelta(minutes=1)
+"""The time that a container must run after a crash to count as recovered."""
+_SHORT_RUN = timedelta(minutes=10)
+"""Only a crash within this time suggests a loop. kubelet uses the same limit to reset a container's back-off."""
+_NEVER = datetime.fromtimestamp(0, UTC)
+
+
+class _Reference(Fields, frozen=True):
+    uid: str = ""
+    field_path: str = ""
+
+
+class _Metadata(Fields, frozen=True):
+    name: str = ""
+    uid: str = ""
+    generation: int = 0
+    labels: Mapping[str, str] = {}
+    annotations: Mapping[str, str] = {}
+    owner_references: tuple[_Reference, ...] = ()
+    creation_timestamp: datetime | None = None
+    deletion_timestamp: datetime | None = None
+
+
+class _Condition(Fields, frozen=True):
+    type: str = ""
+    status: str = ""
+    reason: str = ""
+    message: str = ""
+
+
+class _StateDetails(Fields, frozen=True):
+    """The fields of a container's `waiting`, `running` or `terminated` state. A terminated state describes one run."""
+
+    reason: str = ""
+    message: str = ""
+    exit_code: int = 0
+    started_at: datetime | None = None
+    finished_at: datetime | None = None
+
+    @property
+    def was_short(self) -> bool:
+        if self.reason == "StartError":
+            return True
+        # The times of a container that was lost, as in a node's restart, are unknown.
+        return bool(self.started_at and self.finished_at and self.finished_at - self.started_at < _SHORT_RUN)
+
+    @property
+    def was_complete(self) -> bool:
+        """Whether the container ran stably and then exited with code 0, as a queue worker with a time limit does."""
+        if self.exit_code or not (self.started_at and self.finished_at):
+            return False
+        return self.finished_at - self.started_at >= STABLE_AFTER
+
+
+class _ContainerState(Fields, frozen=True):
+    waiting: _StateDetails | None = None
+    running: _StateDetails | None = None
+    terminated: _StateDetails | None = None
+
+
+class _Container(Fields, frozen=True):
+    name: str = ""
+    ready: bool = False
+    restart_count: int = 0
+    state: _ContainerState = _ContainerState()
+    last_state: _ContainerState = _ContainerState()
+
+    @property
+    def is_being_created(self) -> bool:
+        waiting = self.state.waiting
+        return waiting is not None and waiting.reason in ("ContainerCreating", "PodInitializing")
+
+
+class _Spec(Fields, frozen=True):
+    replicas: int | None = None
+
+
+class _Status(Fields, frozen=True):
+    phase: str = ""
+    conditions: tuple[_Condition, ...] = ()
+    observed_generation: int = 0
+    update_revision: str = ""
+    desired_number_scheduled: int | None = None
+    init_container_statuses: tuple[_Container, ...] = ()
+    container_statuses: tuple[_Container, ...] = ()
+
+
+class Workload(Fields, frozen=True):
+    """A Pod, or an object that creates Pods."""
+
+    kind: str = ""
+    metadata: _Metadata = _Metadata()
+    spec: _Spec = _Spec()
+    status: _Status = _Status()
+
+    @property
+    def wanted_pods(self) -> int:
+        """The number of Pods that it should have, or 1 for a Job."""
+        counts = (self.spec.replicas, self.status.desired_number_scheduled)
+        return next((count for count in counts if count is not None), 1)
+
+    def condition(self, name: str, status: str = "True") -> _Condition | None:
+        """Return the condition of this type if it has the status."""
+        return next((each for each in self.status.conditions if (each.type, each.status) == (name, status)), None)
+
+    def is_owned_by(self, owner: "Workload") -> bool:
+        """Return whether `owner` created or adopted it."""
+        return any(each.uid == owner.metadata.uid for each in self.metadata.owner_references)
+
+
+class WarningEvent(Fields, frozen=True):
+    """An Event of the type Warning."""
+
+    involved_object: _Reference = _Reference()
+    reason: str = ""
+    message: str = ""
+    last_timestamp: datetime | None = None
+
+
+class NamespaceListing(Struct, frozen=True):
+    """The objects of a namespace that explain a workload's status."""
+
+    pods: Sequence[Workload] = ()
+    replica_sets: Sequence[Workload] = ()
+    events: Sequence[WarningEvent] = ()
+
+
+class PodProblem(Struct, frozen=True):
+    """Why a Pod does not run."""
+
+    text: str
+    arguments: str = ""
+    """The arguments of a kubectl command that shows more, such as `logs web-0 -c web`."""
+    state: State = State.HEALTHY
+    """DEGRADED for a crash loop, and PROGRESSING for a crash that may become one.
+
+    HEALTHY, the lowest state, does not mean that the Pod works. Such a problem, as for an image that cannot be pulled,
+    only explains the state that Argo CD reports, and never makes it worse.
+    """
+
+
+def _latest_event(events: Sequence[WarningEvent], subject: Workload, *reasons: str) -> WarningEvent | None:
+    own = [each for each in events if each.involved_object.uid == subject.metadata.uid and each.reason in reasons]
+    return max(own, key=lambda event: event.last_timestamp or _NEVER, default=None)
+
+
+def _describe_command(pod: Workload) -> str:
+    return f"describe pod/{pod.metadata.name}"
