@@ -30,21 +30,13 @@ from nyl.kubernetes.adoption.applications import (
     NotConvertible,
     parse_application,
 )
-from nyl.kubernetes.adoption.documents import (
-    group_settings,
-    metadata_reviews,
-    release_text,
-)
+from nyl.kubernetes.adoption.documents import group_settings, metadata_reviews, release_text
 from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.adoption.project_files import ConversionOutcome, _assign_group_directories, _project_files
 from nyl.kubernetes.adoption.search import ApplicationDocument
 from nyl.kubernetes.adoption.secrets import PLACEHOLDER, without_secrets
 from nyl.kubernetes.adoption.sources import add_sources
-from nyl.kubernetes.adoption.targets import (
-    TargetChoice,
-    choose_targets,
-    cluster_of,
-)
+from nyl.kubernetes.adoption.targets import TargetChoice, choose_targets, cluster_of
 from nyl.kubernetes.adoption.trial import TrialRendering
 from nyl.kubernetes.catalog.applications import ApplicationNames, checked_name
 from nyl.kubernetes.declared.group_releases import source_files

@@ -8,24 +8,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from nyl.core.diagnostics import Diagnostic, NylError
-from nyl.kubernetes.adoption.applications import (
-    Application,
-    NotConvertible,
-)
-from nyl.kubernetes.adoption.documents import (
-    documents_text,
-    group_spec,
-    group_text,
-    release_text,
-)
+from nyl.kubernetes.adoption.applications import Application, NotConvertible
+from nyl.kubernetes.adoption.documents import documents_text, group_spec, group_text, release_text
 from nyl.kubernetes.adoption.drafts import Draft
 from nyl.kubernetes.adoption.search import ApplicationDocument
-from nyl.kubernetes.adoption.targets import (
-    TargetChoice,
-    resource,
-    resource_name,
-    unique_name,
-)
+from nyl.kubernetes.adoption.targets import TargetChoice, resource, resource_name, unique_name
 from nyl.kubernetes.declared.groups import GROUP_FILE_STEM
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.model.manifests import ObjectIdentity

@@ -10,11 +10,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.kubernetes.catalog.options import SYNC_OPTIONS
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.publication.applications import (
-    TreeApplication,
-    TreeFiles,
-    is_deleted_with,
-)
+from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_with
 
 _NAMESPACE_DIRECTORY = "/namespace/"
 """The directory of an Application's Namespace objects. To compare it with an object's name, prepend `/` to the name."""

@@ -38,7 +38,8 @@ from nyl.kubernetes.model.layout import RenderedRelease, file_facts
 from nyl.kubernetes.model.manifests import KindName, KindScope, Manifest, digest_of
 from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.model.yaml_reading import read_manifests
-from nyl.kubernetes.rendering.jobs import FORMAT, FreshRelease, ReleaseJob, listing_digest
+from nyl.kubernetes.rendering.jobs import FreshRelease, ReleaseJob
+from nyl.kubernetes.rendering.release_cache import FORMAT, listing_digest
 from nyl.kubernetes.rendering.selection import TargetReleases
 
 _METADATA = re.compile(rb"^metadata:\n(?: .*\n|\n)*", re.MULTILINE)

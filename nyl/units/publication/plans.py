@@ -9,22 +9,10 @@ from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.publication.applications import TreeFiles
 from nyl.kubernetes.publication.tree_update import TreeUpdate
-from nyl.units.outcomes import (
-    Planned,
-    PlanSection,
-    SectionKind,
-)
-from nyl.units.publication.manifest_changes import (
-    DiffKind,
-    ManifestDiff,
-    destructions,
-    resource_changes,
-)
+from nyl.units.outcomes import Planned, PlanSection, SectionKind
+from nyl.units.publication.manifest_changes import DiffKind, ManifestDiff, destructions, resource_changes
 from nyl.units.publication.published_tree import CurrentTree
-from nyl.units.publication.waiting import (
-    WaitPolicy,
-    WaitStrategy,
-)
+from nyl.units.publication.waiting import WaitPolicy, WaitStrategy
 
 _MAX_LISTED = 100
 _MINOR_CHANGES = {

@@ -28,10 +28,7 @@ from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
 from nyl.units.outcomes import Verified
 from nyl.units.publication.expansion import HEALTHY
-from nyl.units.publication.health import (
-    State,
-    UnhealthyApplication,
-)
+from nyl.units.publication.health import State, UnhealthyApplication
 from nyl.units.publication.kubectl import QueryFailed
 from nyl.units.publication.live import Obstacle
 from nyl.units.publication.published_tree import read_tree

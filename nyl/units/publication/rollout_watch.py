@@ -26,13 +26,7 @@ from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.units.context import show_progress
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.publication.application_set import ApplicationSet
-from nyl.units.publication.health import (
-    ClusterSnapshot,
-    Rollout,
-    State,
-    judge_preview,
-    judge_rollout,
-)
+from nyl.units.publication.health import ClusterSnapshot, Rollout, State, judge_preview, judge_rollout
 from nyl.units.publication.inspection import PodInspector
 from nyl.units.publication.kubectl import ClusterClient, QueryFailed, argocd_context, polls
 from nyl.units.publication.live import REFRESH, LiveApplication
