@@ -15,7 +15,8 @@ if TYPE_CHECKING:  # most projects render no manifests
     from nyl.kubernetes.declared.session import RenderSession
     from nyl.kubernetes.model.index import Index, OwnerPlace
     from nyl.kubernetes.model.resources import DeploymentTarget, Publication
-    from nyl.kubernetes.publication.branch import CommitAuthor, PublishedFolder
+    from nyl.kubernetes.publication.branch import PublishedFolder
+    from nyl.kubernetes.publication.branch_push import CommitAuthor
 
 
 @dataclass(frozen=True)

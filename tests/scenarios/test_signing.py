@@ -9,7 +9,8 @@ from nyl.core.clock import SystemClock
 from nyl.git.objects import ObjectReader
 from nyl.git.remote.mirrors import mirror
 from nyl.git.repository import Repository, demands_signature
-from nyl.kubernetes.publication.branch import BranchPlace, push_tree_changes, read_head
+from nyl.kubernetes.publication.branch import BranchPlace, read_head
+from nyl.kubernetes.publication.branch_push import push_tree_changes
 from tests.support.kubernetes.deploy_branches import PUBLISHER, REF
 from tests.support.tools import tool
 from tests.support.worlds.world import World

@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from nyl.kubernetes.inputs.sources import CarryFiles
     from nyl.kubernetes.model.index import Index, OwnerPlace
     from nyl.kubernetes.model.resources import DeploymentTarget, Publication
-    from nyl.kubernetes.publication.branch import CommitAuthor, PublishedFolder
+    from nyl.kubernetes.publication.branch import PublishedFolder
+    from nyl.kubernetes.publication.branch_push import CommitAuthor
 
 
 class SourceProjects:
@@ -137,7 +138,7 @@ class SourceProjects:
         return shared_url(url) if url else None
 
     def _committer(self) -> "CommitAuthor":
-        from nyl.kubernetes.publication.branch import CommitAuthor
+        from nyl.kubernetes.publication.branch_push import CommitAuthor
 
         identity = commit_identity(self._workspace, self._author)
         return CommitAuthor(identity, self._workspace.clock.now().epoch_seconds)

@@ -24,7 +24,7 @@ from nyl.git.config import shared_url
 from nyl.kubernetes.adoption.applications import DeclaredApplicationSource, DirectoryOptions
 from nyl.kubernetes.adoption.conversion import Conversion, convert
 from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
-from nyl.kubernetes.adoption.project_files import ConversionOutcome
+from nyl.kubernetes.adoption.outcomes import ConversionOutcome
 from nyl.kubernetes.adoption.search import (
     ApplicationDocument,
     find_applications,

@@ -32,7 +32,8 @@ from nyl.kubernetes.adoption.applications import (
 )
 from nyl.kubernetes.adoption.documents import group_settings, metadata_reviews, release_text
 from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
-from nyl.kubernetes.adoption.project_files import ConversionOutcome, _assign_group_directories, _project_files
+from nyl.kubernetes.adoption.outcomes import ConversionOutcome
+from nyl.kubernetes.adoption.project_files import _assign_group_directories, _project_files
 from nyl.kubernetes.adoption.search import ApplicationDocument
 from nyl.kubernetes.adoption.secrets import PLACEHOLDER, without_secrets
 from nyl.kubernetes.adoption.sources import add_sources

@@ -3,57 +3,17 @@
 import json
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass, field
 from typing import Any
 
-from nyl.core.diagnostics import Diagnostic, NylError
-from nyl.kubernetes.adoption.applications import Application, NotConvertible
 from nyl.kubernetes.adoption.documents import documents_text, group_spec, group_text, release_text
 from nyl.kubernetes.adoption.drafts import Draft
-from nyl.kubernetes.adoption.search import ApplicationDocument
+from nyl.kubernetes.adoption.outcomes import ConversionOutcome
 from nyl.kubernetes.adoption.targets import TargetChoice, resource, resource_name, unique_name
 from nyl.kubernetes.declared.groups import GROUP_FILE_STEM
 from nyl.kubernetes.declared.session import RenderSession
-from nyl.kubernetes.model.manifests import ObjectIdentity
 from nyl.kubernetes.model.resources import ProjectManagement
 
 _DIRECTORIES = ("applications", "releases")
-
-
-@dataclass
-class ConversionOutcome:
-    """The result for one Application, which the steps of `convert` fill in.
-
-    With a `draft`, the Application is converted, and with a `problem`, it is skipped. With neither, nyl already
-    generates it, or it repeats an earlier Application.
-    """
-
-    document: ApplicationDocument
-    application: Application | None = None
-    target: TargetChoice | None = None
-    draft: Draft | None = None
-    problem: Diagnostic | None = None
-    secrets: Sequence[str] = ()
-    """The fields whose values were replaced with a placeholder."""
-    settings: Mapping[str, Any] = field(default_factory=dict)
-    """The settings that the Release's group needs, such as the sync policy."""
-    objects: Sequence[ObjectIdentity] = ()
-
-    def skip(self, error: NylError) -> None:
-        """Record why the Application is not converted."""
-        self.draft = None
-        self.problem = error.diagnostic
-
-    @contextmanager
-    def skipping_on_error(self) -> Iterator[None]:
-        """Skip the Application if a step of its conversion fails, even unexpectedly."""
-        try:
-            yield
-        except NylError as error:
-            self.skip(error)
-        except Exception as error:
-            self.skip(NotConvertible(f"Its conversion failed: {type(error).__name__}: {error}."))
 
 
 def _assign_group_directories(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> None:

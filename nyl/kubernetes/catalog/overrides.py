@@ -5,9 +5,7 @@ one. The Release's ApplicationGroup must allow each field with a dotted glob, wh
 are `metadata.labels.*`, `spec.info.**` and, for a key that contains dots, `metadata.annotations."example.com/*"`.
 """
 
-import re
-from collections.abc import Iterator, Mapping, Sequence
-from functools import lru_cache
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from msgspec import Struct
@@ -15,13 +13,12 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.structs import replace
+from nyl.kubernetes.catalog.field_globs import glob_matches
 from nyl.kubernetes.catalog.options import merged_options
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import ApplicationGroup, ReleaseCustomization
 
 _Path = tuple[str, ...]
-_Glob = tuple[re.Pattern[str] | None, ...]
-"""A regular expression for each segment of a glob, or None for `**`."""
 _ADDED_OPTIONS: _Path = ("spec", "syncPolicy", "+syncOptions")
 _PROTECTED: tuple[_Path, ...] = (
     ("apiVersion",),
@@ -39,8 +36,6 @@ _PROTECTED: tuple[_Path, ...] = (
     ("status",),
 )
 """Fields that a Release cannot override, regardless of its group's settings."""
-_SEGMENT = re.compile(r'"([^"]+)"|([^."]+)')
-"""One segment of a dotted glob, with or without quotes."""
 
 
 class _Change(Struct, frozen=True):
@@ -161,54 +156,3 @@ def _set_path(value: Mapping[str, Any], path: _Path, new: Any) -> dict[str, Any]
     if isinstance(new, Mapping):  # Mappings are merged, so `labels: {}` keeps the existing labels.
         return {**value, key: {**value.get(key, {}), **new}}
     return {**value, key: new}
-
-
-@lru_cache(maxsize=1024)
-def parse_path_glob(text: str) -> _Glob:
-    """Parse a glob. `*` is a wildcard even in quotes. Raises ValueError."""
-    segments: list[re.Pattern[str] | None] = []
-    position = 0
-    while match := _SEGMENT.match(text, position):
-        quoted, plain = match.groups()
-        segments.append(None if plain == "**" else re.compile(_segment_regex(quoted or plain)))
-        position = match.end()
-        if position == len(text):
-            return tuple(segments)
-        if text[position] != ".":
-            break
-        position += 1
-    raise ValueError(f"{text!r} is not a valid path pattern")
-
-
-def glob_matches(pattern: str, path: Sequence[str]) -> bool:
-    """Match a whole path: `*` matches within one segment, `**` any number of segments. Raises ValueError."""
-    return _matches(parse_path_glob(pattern), tuple(path))
-
-
-def _segment_regex(segment: str) -> str:
-    return "(?s:" + ".*".join(re.escape(part) for part in re.split(r"\*+", segment)) + ")"
-
-
-def _matches(pattern: _Glob, path: tuple[str, ...]) -> bool:
-    # `**` can match any number of keys, so track every position in the pattern that the keys so far can reach.
-    positions = _skip_globstars(pattern, {0})
-    for key in path:
-        next_positions = set()
-        for position in positions - {len(pattern)}:
-            segment = pattern[position]
-            if segment is None:  # `**` consumes the key, and may consume more.
-                next_positions.add(position)
-            elif segment.fullmatch(key):
-                next_positions.add(position + 1)
-        positions = _skip_globstars(pattern, next_positions)
-    return len(pattern) in positions
-
-
-def _skip_globstars(pattern: _Glob, positions: set[int]) -> set[int]:
-    """Add the positions that follow a `**`, which may also match no key."""
-    reachable = set(positions)
-    for position in positions:
-        while position < len(pattern) and pattern[position] is None:
-            position += 1
-            reachable.add(position)
-    return reachable

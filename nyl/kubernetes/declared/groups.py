@@ -20,7 +20,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.pointers import field_path
 from nyl.core.text import suggest
-from nyl.kubernetes.catalog.overrides import parse_path_glob
+from nyl.kubernetes.catalog.field_globs import parse_path_glob
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.declared.spec_rendering import GroupSpec, render_spec
 from nyl.kubernetes.declared.targets import EffectiveTarget, selected_groups

@@ -1,6 +1,6 @@
 import pytest
 
-from nyl.kubernetes.catalog.overrides import glob_matches, parse_path_glob
+from nyl.kubernetes.catalog.field_globs import glob_matches, parse_path_glob
 
 
 @pytest.mark.parametrize(

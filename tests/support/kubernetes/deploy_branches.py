@@ -10,7 +10,8 @@ from nyl.git.remote.remotes import Remote
 from nyl.git.updates import RefStore
 from nyl.kubernetes.model.index import Index, decode
 from nyl.kubernetes.model.tree import RenderedTree
-from nyl.kubernetes.publication.branch import BranchPlace, CommitAuthor, PublishedFolder, read_head
+from nyl.kubernetes.publication.branch import BranchPlace, PublishedFolder, read_head
+from nyl.kubernetes.publication.branch_push import CommitAuthor
 from nyl.kubernetes.publication.publish import publish, published_update
 from tests.git.building import Scene
 

@@ -9,7 +9,8 @@ from typing import Any
 
 from nyl.kubernetes.model.index import IndexOwner
 from nyl.kubernetes.model.resources import Publication
-from nyl.kubernetes.publication.branch import CommitAuthor, PublishedFolder
+from nyl.kubernetes.publication.branch import PublishedFolder
+from nyl.kubernetes.publication.branch_push import CommitAuthor
 from nyl.kubernetes.publication.publish import publish, published_update
 from nyl.units.driver import ReceiptFacts, ResolvedUnit, TeardownOrder
 from nyl.units.execution import plan_teardown, tear_down
