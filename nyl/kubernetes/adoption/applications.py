@@ -1,8 +1,7 @@
-"""Read the Argo CD Applications that `nyl discover` converts to Releases, nyl's sets of manifests and charts.
+"""Validate an Argo CD Application that `nyl discover` converts to a Release.
 
-`find_applications` searches a repository, and `read_applications` reads one file, such as kubectl's output. Both return
-unvalidated documents, which `parse_application` turns into an `Application`. It rejects unknown fields in the spec,
-because they may change what Argo CD deploys.
+`parse_application` turns a YAML document into an `Application`, whose classes mirror Argo CD's fields. It rejects
+unknown fields in the spec, because they may change what Argo CD deploys.
 """
 
 from collections.abc import Mapping

@@ -1,13 +1,11 @@
 """Convert Argo CD Applications to project files in memory, for `nyl discover`.
 
-The Application `api` in Argo CD's project `default` becomes these files:
+Each Application has a `ConversionOutcome`, which `convert` fills in. An error in one Application skips only that one.
 
-    applications/default/api.yaml                   its Release
-    applications/default/_application-group.yaml    a group: the settings that the directory's Releases share
-    targets/in-cluster.yaml                         a target: the cluster to which the group is deployed
-
-`convert` chooses the targets, builds a `Draft` of each Release, and renders it once. Rendering reveals the Release's
-namespaces, its errors, and whether it deploys other Applications. An error in one Application skips only that one.
+1. Validate the Application, and choose a *target*: the DeploymentTarget that deploys to its cluster.
+2. Build a `Draft` of its Release. Put it in a *group*, a directory of Releases with the same Argo CD settings.
+3. Render the draft once. That reveals its namespaces, its errors, and whether it deploys other Applications.
+4. Check the drafts together, for errors in the resulting project and for objects that two of them render.
 
 A `ReviewNote` warns the user that a Release may differ from its Application. With `disables=True`, the Release is
 written, but is not published until the user has reviewed it.
@@ -33,7 +31,7 @@ from nyl.kubernetes.adoption.applications import (
 from nyl.kubernetes.adoption.documents import group_settings, metadata_reviews, release_text
 from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.adoption.outcomes import ConversionOutcome
-from nyl.kubernetes.adoption.project_files import _assign_group_directories, _project_files
+from nyl.kubernetes.adoption.project_files import assign_group_directories, project_files
 from nyl.kubernetes.adoption.search import ApplicationDocument
 from nyl.kubernetes.adoption.secrets import PLACEHOLDER, without_secrets
 from nyl.kubernetes.adoption.sources import add_sources
@@ -83,7 +81,7 @@ def convert(
     for cluster, choice in choices.items():
         members = [item for item in outcomes if item.application and cluster_of(item.application) == cluster]
         _start_drafts(trial, choice, members)
-    _assign_group_directories(session, outcomes)
+    assign_group_directories(session, outcomes)
     for outcome in outcomes:
         if outcome.draft is not None:
             with outcome.skipping_on_error():
@@ -91,11 +89,11 @@ def convert(
     _render_drafts(session, trial, outcomes)
 
     def error_with(added: Sequence[ConversionOutcome]) -> Diagnostic | None:
-        return first_error(dict(_project_files(session, added)))
+        return first_error(dict(project_files(session, added)))
 
     _skip_invalid(accepted=[], candidates=[outcome for outcome in outcomes if outcome.draft], error_with=error_with)
     _review_shared_objects(outcomes)
-    return Conversion(outcomes, dict(_project_files(session, outcomes)), trial)
+    return Conversion(outcomes, dict(project_files(session, outcomes)), trial)
 
 
 def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
@@ -111,7 +109,7 @@ def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
 
 
 def _publication_url(trial: TrialRendering) -> str | None:
-    """Return None to publish to the project's remote. Without a remote, guess the URL from the Applications."""
+    """Return None to publish to the project's remote, or else the URL that the Applications suggest, or `.`."""
     if trial.remote_url:
         return None
     return trial.assumed_url or "."

@@ -1,4 +1,13 @@
-"""Lay out files."""
+"""Lay out the files that `nyl discover` adds to a project.
+
+The Application `api` in Argo CD's project `default` becomes these files:
+
+    applications/default/api.yaml                   its Release, built from the outcome's `draft`
+    applications/default/_application-group.yaml    a group: the settings that the directory's Releases share
+    targets/in-cluster.yaml                         a target: the cluster to which the group is deployed
+
+`assign_group_directories` sets each draft's directory. When the drafts are complete, `project_files` lists the files.
+"""
 
 import json
 import posixpath
@@ -13,10 +22,10 @@ from nyl.kubernetes.declared.groups import GROUP_FILE_STEM
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.model.resources import ProjectManagement
 
-_DIRECTORIES = ("applications", "releases")
+_PREFERRED_DIRECTORIES = ("applications", "releases")
 
 
-def _assign_group_directories(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> None:
+def assign_group_directories(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> None:
     """Give the drafts with the same target, Argo CD project and settings one directory, named after the project."""
     groups: dict[tuple[str, str, str], list[Draft]] = {}
     for outcome in outcomes:
@@ -45,7 +54,7 @@ def _groups_directory(session: RenderSession) -> str:
     """Return the parent directory for new groups. One with files but no groups is avoided: Argo CD may sync it."""
     tree = session.tree
     group_files = [group.location.file for group in session.declarations.groups.values()]
-    for name in _DIRECTORIES:
+    for name in _PREFERRED_DIRECTORIES:
         path = posixpath.join(tree.project_folder, name)
         is_new = not any(tree.under(path))
         if is_new or any(file.startswith(f"{path}/") for file in group_files):
@@ -53,7 +62,7 @@ def _groups_directory(session: RenderSession) -> str:
     return posixpath.join(tree.project_folder, "nyl-releases")
 
 
-def _project_files(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> Iterator[tuple[str, bytes]]:
+def project_files(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> Iterator[tuple[str, bytes]]:
     """Yield the path and content of each group, Release, supporting file and new target."""
     groups: dict[str, list[ConversionOutcome]] = {}
     for outcome in outcomes:

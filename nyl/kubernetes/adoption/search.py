@@ -1,4 +1,10 @@
-"""Find Applications."""
+"""Find the Argo CD Applications that `nyl discover` converts to Releases, without validating them.
+
+`find_applications` searches a repository, and `read_applications` reads one file, such as kubectl's output.
+
+A file does not always show the Application that Argo CD receives. The result then has a `problem`: for an
+ApplicationSet, a file in a Helm chart, or a file that a kustomization may change.
+"""
 
 import posixpath
 import re
@@ -18,9 +24,9 @@ from nyl.project.files.trees import WholeTree
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 FROM_CLUSTER = "run `kubectl get applications -A -o yaml | nyl discover --applications -`"
 """The suggested fix when the files in Git do not show the final Applications."""
-_KIND = re.compile(r"""kind["']?\s*:\s*["']?Application(Set)?\b""")
+_APPLICATION_KIND = re.compile(r"""kind["']?\s*:\s*["']?Application(Set)?\b""")
 _IMAGE_UPDATER = re.compile(r"""apiVersion["']?\s*:\s*["']?argocd-image-updater\.argoproj\.io/""")
-_PLAIN_KUSTOMIZATION = {"apiVersion", "kind", "metadata", "resources", "bases", "namespace"}
+_HARMLESS_FIELDS = {"apiVersion", "kind", "metadata", "resources", "bases", "namespace"}
 """A kustomization that sets any other field, such as `patches`, may change the Applications that it includes."""
 
 
@@ -83,7 +89,7 @@ def _decoded(data: bytes) -> str:
 
 def _may_declare_applications(data: bytes) -> bool:
     text = _decoded(data)
-    return "argoproj.io/" in text and bool(_KIND.search(text))
+    return "argoproj.io/" in text and bool(_APPLICATION_KIND.search(text))
 
 
 def _documents_in_file(
@@ -124,7 +130,7 @@ def _transforming_kustomizations(tree: WholeTree) -> dict[str, str]:
             kustomization = read_mapping(data, file)
             directory = posixpath.dirname(file)
             included_by_directory[directory] = list(_included_paths(kustomization, directory))
-            if any(value for field, value in kustomization.items() if field not in _PLAIN_KUSTOMIZATION):
+            if any(value for field, value in kustomization.items() if field not in _HARMLESS_FIELDS):
                 transforming.append(file)
     kustomization_of: dict[str, str] = {}
     for file in transforming:

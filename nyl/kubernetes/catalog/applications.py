@@ -158,14 +158,15 @@ def finalizers(policy: ApplicationDeletionPolicy) -> list[str]:
 
 
 class ApplicationNames:
-    """Generates a target's Application names. `context` has the `values`, `cluster` and `target` variables."""
+    """Names the Applications of a target's Releases, such as `prod-web`."""
 
     def __init__(self, context: Mapping[str, Any]) -> None:
-        self._context = context
+        """`context` has the template variables `values`, `cluster` and `target`."""
+        self._target_variables = context
         self._engine: TemplateEngine | None = None
 
     def of(self, group: ApplicationGroup, release: ReleaseDocument) -> str:
-        """Return the rendered `applicationNameTemplate`, or else the Release name.
+        """Return the group's rendered `applicationNameTemplate`, or else the Release name.
 
         The template also receives `release` and `group`. Raises NYL-TEMPLATE-INVALID and NYL-RESOURCE-INVALID.
         """
@@ -193,7 +194,7 @@ class ApplicationNames:
     def _variables(self, group: ApplicationGroup, release: ReleaseDocument) -> dict[str, Any]:
         metadata = release.document.get("metadata") or {"name": release.name, "namespace": release.namespace}
         return {
-            **self._context,
+            **self._target_variables,
             "release": {"name": release.name, "namespace": release.namespace, "metadata": metadata},
             "group": {"name": group.name, "metadata": {"name": group.name, "labels": group.labels}},
         }

@@ -1,4 +1,7 @@
-"""Globs."""
+"""Match the path of a nested field, such as `("metadata", "labels", "team")`, against a dotted glob.
+
+Examples are `metadata.labels.*`, `spec.info.**` and, for a key with dots, `metadata.annotations."example.com/*"`.
+"""
 
 import re
 from collections.abc import Sequence

@@ -63,11 +63,11 @@ def policy_options(**policies: ResourcePolicy) -> list[str]:
 
 
 def with_matching_diff(application: Manifest) -> Manifest:
-    """Turn on Argo CD's server-side diff for an Application that uses server-side apply.
+    """Set the compare options of an Application that uses server-side apply, and add `_IGNORED_GENERATIONS`.
 
-    Argo CD then compares each live object with a dry run of the apply. Its local diff would report defaults inside
-    lists, such as those of `volumeClaimTemplates`, as OutOfSync forever. Compare options that the Application already
-    has take precedence.
+    The server-side diff, which compares each live object with a dry run of the apply, is turned on where possible.
+    Argo CD's local diff would report defaults inside lists, such as those of `volumeClaimTemplates`, as OutOfSync
+    forever. Compare options that the Application already has take precedence.
     """
     metadata = application.value["metadata"]
     spec = application.value["spec"]

@@ -1,8 +1,7 @@
 """Merge a Release's `applicationOverride` into the Argo CD Application that nyl generates for it.
 
 `customized` splits an override such as `{metadata: {labels: {team: web}}}` into its leaves, and checks and sets each
-one. The Release's ApplicationGroup must allow each field with a dotted glob, which `glob_matches` evaluates. Examples
-are `metadata.labels.*`, `spec.info.**` and, for a key that contains dots, `metadata.annotations."example.com/*"`.
+one. The Release's ApplicationGroup must allow each field with a dotted glob, such as `metadata.labels.*`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -35,7 +34,7 @@ _PROTECTED: tuple[_Path, ...] = (
     ("operation",),
     ("status",),
 )
-"""Fields that a Release cannot override, regardless of its group's settings."""
+"""Fields that a Release cannot override, regardless of its group's settings. `_ADDED_OPTIONS` is exempt."""
 
 
 class _Change(Struct, frozen=True):

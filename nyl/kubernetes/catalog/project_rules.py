@@ -66,9 +66,8 @@ def violations(
     """
     spec = application.value["spec"]
     source_namespace = application.identity.namespace
-    if source_namespace != argocd_namespace and not _permits(
-        _entries(project, "sourceNamespaces", str), source_namespace
-    ):
+    is_outside_argocd = source_namespace != argocd_namespace
+    if is_outside_argocd and not _permits(_entries(project, "sourceNamespaces", str), source_namespace):
         yield f"source namespace {source_namespace}", "sourceNamespaces"
     url = spec["source"]["repoURL"]
     url_patterns = [_normalized_url(pattern) for pattern in _entries(project, "sourceRepos", str)]
@@ -88,11 +87,13 @@ def violations(
 def _permits(patterns: Collection[str], value: str) -> bool:
     """Check whether an AppProject's patterns permit a value. `!glob` denies its matches and permits the rest.
 
-    nyl does not evaluate `/regex/` and `{a,b}`, and assumes that they match.
+    nyl does not evaluate `/regex/` and `{a,b}`, with or without `!`, and assumes that they permit the value.
     """
-    if any(fnmatchcase(value, pattern[1:]) for pattern in patterns if pattern.startswith("!")):
-        return False
-    return any(pattern.startswith(("!", "/")) or "{" in pattern or fnmatchcase(value, pattern) for pattern in patterns)
+    denials = [pattern[1:] for pattern in patterns if pattern.startswith("!")]
+    if denials:
+        return not any(fnmatchcase(value, pattern) for pattern in denials)
+    has_unsupported_syntax = any(pattern.startswith("/") or "{" in pattern for pattern in patterns)
+    return has_unsupported_syntax or any(fnmatchcase(value, pattern) for pattern in patterns)
 
 
 def _entries(project: _ArgoSpec, field: str, entry_type: type) -> list[Any]:

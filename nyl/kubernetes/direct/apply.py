@@ -3,8 +3,12 @@
 Objects are applied in four *phases*: Namespaces and CRDs, pre-hooks, ordinary objects, and post-hooks. Each phase is
 divided into *waves* by Argo CD's `sync-wave` or Helm's `hook-weight` annotation.
 
-A *task* is a hook that runs to completion: a Job, Pod or Workflow. An existing task is deleted and created again, so
-that it reruns. The exception is an install hook, such as `helm.sh/hook: pre-install`, which runs only once.
+A *task* is a hook that runs to completion: a Job, Pod or Workflow. The first matching row applies to an object:
+
+    a hook with `generateName` (`is_generated`)                        created under a new name
+    an existing task with an install hook, such as `pre-install`       skipped (`is_kept`), so that it runs only once
+    any other task                                                     deleted if it exists, and applied to run it again
+    any other object                                                   applied
 """
 
 import time
@@ -44,7 +48,7 @@ class Applier(Struct, frozen=True):
         started = [(obj, self._create(obj)) for obj in objects if obj.is_generated or obj.schedule.is_task]
         tasks = {identity for obj, identity in started if obj.schedule.is_task}
         if self.hook_timeout is not None:
-            self._wait(lambda: self._drop_finished(tasks), self.hook_timeout)
+            self._wait_for_tasks(tasks, self.hook_timeout)
 
     def _create(self, hook: ClusterObject) -> ObjectIdentity:
         """Create a task or an object with `generateName`, and return its identity in the cluster."""
@@ -62,20 +66,25 @@ class Applier(Struct, frozen=True):
         cluster.submit(KubectlVerb.APPLY, [replace(hook, live=None)])  # The task is new, so its field manager is nyl.
         return hook.identity
 
-    def _drop_finished(self, tasks: set[ObjectIdentity]) -> list[str]:
-        """Remove the tasks that succeeded from the set, and describe those still running. Raise if one failed."""
+    def _wait_for_tasks(self, tasks: set[ObjectIdentity], seconds: float) -> None:
+        def poll() -> list[str]:
+            nonlocal tasks
+            tasks = self._still_running(tasks)
+            return [f"hook {task}" for task in tasks]
+
+        self._wait(poll, seconds)
+
+    def _still_running(self, tasks: set[ObjectIdentity]) -> set[ObjectIdentity]:
+        """Return the tasks that have not finished. Raises ClusterError if one has failed or was deleted."""
         live = self.cluster.get(tasks)
         for task in sorted(tasks):
             if task not in live:
                 raise ClusterError(f"hook {task} was deleted before its result could be read")
-            succeeded = task_succeeded(live[task])
-            if succeeded is False:
+            if task_succeeded(live[task]) is False:
                 raise ClusterError(
                     f"hook {task} failed; see `kubectl logs -n {task.namespace} {task.kind}/{task.name}`"
                 )
-            if succeeded:
-                tasks.remove(task)
-        return [f"hook {task}" for task in tasks]
+        return {task for task in tasks if task_succeeded(live[task]) is None}
 
     def _wait_for_definitions(self, objects: Sequence[ClusterObject]) -> None:
         """Wait until the cluster serves each kind that the Release both defines with a CRD and uses."""

@@ -1,4 +1,7 @@
-"""Load."""
+"""Load the Release that is named in a command such as `nyl render applications/shop/web.yaml`.
+
+`load_from_project` loads a file of the project, and `load_from_checkout` a file in a checkout of another repository.
+"""
 
 from collections.abc import Sequence
 
@@ -29,7 +32,7 @@ class ReleaseFile(Struct, frozen=True):
     project: ExpansionProject
     """The files and settings with which the Release's charts are found."""
     is_own: bool
-    """Whether the file is in this project and can therefore belong to a local group."""
+    """Whether the file is in this project and can therefore belong to one of its ApplicationGroups."""
 
     @property
     def document(self) -> ReleaseDocument:

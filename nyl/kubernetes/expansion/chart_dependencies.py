@@ -1,4 +1,8 @@
-"""Deps."""
+"""Add a Helm chart's missing dependencies in memory, like `helm dependency build`.
+
+Suppose that Chart.yaml declares `redis` with the range `^19.0.0`, and that `charts/` does not contain it.
+`with_dependencies` takes the exact version from Chart.lock, loads that chart, and adds it to `charts/` as an archive.
+"""
 
 import gzip
 import json
@@ -25,7 +29,7 @@ _FILE_SCHEME = "file://"
 _ALIAS_PREFIXES = ("@", "alias:")
 _VERSION_CHECKS = "templates/nyl-dependency-versions.yaml"
 """A template that nyl adds to a chart, in which Helm checks the version of each added dependency."""
-_PACKAGED = (ChartOrigin.OCI, ChartOrigin.REPOSITORY)
+PACKAGED = (ChartOrigin.OCI, ChartOrigin.REPOSITORY)
 
 
 class _Dependency(Struct, frozen=True):
@@ -34,7 +38,7 @@ class _Dependency(Struct, frozen=True):
     version: str
 
 
-def _with_dependencies(
+def with_dependencies(
     reference: ChartReference, load: Callable[[ChartReference], FoundChart], parents: tuple[ChartReference, ...] = ()
 ) -> FoundChart:
     """Load a chart and the dependencies that are not in its charts/ directory. Packaged charts are complete."""
@@ -43,14 +47,14 @@ def _with_dependencies(
         raise NylError(Code.CHART_REFERENCE, f"chart dependencies form a cycle: {cycle}.", "remove one of them")
     chart = load(reference)
     directory = reference.name if reference.is_remote else chart.directory
-    if reference.origin in _PACKAGED or directory.endswith(ARCHIVES):
+    if reference.origin in PACKAGED or directory.endswith(ARCHIVES):
         return chart
     is_dependency = bool(parents)
     if is_dependency:  # `_with_subchart` packages it, so omit the files that `helm package` would omit
         chart = replace(chart, content=_without_ignored(chart.content))
     for declared, locked in _missing_dependencies(chart.content):
         dependency = _dependency_reference(declared, locked, reference, directory)
-        chart = _with_subchart(chart, _with_dependencies(dependency, load, (*parents, reference)), declared)
+        chart = _with_subchart(chart, with_dependencies(dependency, load, (*parents, reference)), declared)
     return chart
 
 
@@ -84,7 +88,7 @@ def _missing_dependencies(content: ChartContent) -> Iterator[tuple[_Dependency, 
 
 
 def _dependencies(content: ChartContent, file: str) -> list[_Dependency]:
-    entries = _metadata(content, file).get("dependencies")
+    entries = chart_metadata(content, file).get("dependencies")
     if not isinstance(entries, list):
         return []
     dependencies = []
@@ -95,7 +99,7 @@ def _dependencies(content: ChartContent, file: str) -> list[_Dependency]:
     return dependencies
 
 
-def _metadata(content: ChartContent, file: str) -> Mapping[str, Any]:
+def chart_metadata(content: ChartContent, file: str) -> Mapping[str, Any]:
     """Parse a metadata file. Invalid files count as empty, so that Helm reports them."""
     try:
         documents = read_values(content.files.get(file, b""), file)
@@ -108,10 +112,10 @@ def _subchart_names(content: ChartContent) -> Iterator[object]:
     for path, data in content.files.items():
         match path.split("/"):
             case ["charts", _, "Chart.yaml"]:
-                yield _metadata(content, path).get("name")
+                yield chart_metadata(content, path).get("name")
             case ["charts", archive] if archive.endswith(".tgz"):
                 try:
-                    yield _metadata(unpacked(data), CHART_FILE).get("name")
+                    yield chart_metadata(unpacked(data), CHART_FILE).get("name")
                 except ValueError:
                     continue
 
@@ -156,7 +160,7 @@ def _version_check(declared: _Dependency, subchart: ChartContent) -> str:
     """Return a template that fails on a version mismatch, where Helm would silently ignore the dependency's alias."""
     if not declared.version:
         return ""
-    actual = str(_metadata(subchart, CHART_FILE).get("version"))
+    actual = str(chart_metadata(subchart, CHART_FILE).get("version"))
     problem = f"dependency {declared.name} {actual} does not satisfy {declared.version}; run `helm dependency update`"
     comparison = f"semverCompare {json.dumps(declared.version)} {json.dumps(actual)}"
     return "{{ if not (" + comparison + ") }}{{ fail " + json.dumps(problem) + " }}{{ end }}"

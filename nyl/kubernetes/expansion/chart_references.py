@@ -1,4 +1,4 @@
-"""Parse a reference to a Helm chart, and check that a remote one is pinned to a single version.
+"""Parse a reference to a Helm chart, and check that a remote one is pinned to one version.
 
 `chart_reference` takes the `repository`, `name` and `version` of a HelmChart document. `component_reference` takes the
 same parts as one string, such as `https://charts.example.com#web@1.2.3`, from the `kind` of a Component document.
@@ -183,6 +183,7 @@ def _check_pinned(reference: ChartReference, location: Location | None) -> Chart
     if not reference.version:
         raise _unpinned(reference, "has no version", "specify an exact version such as `1.2.3`", location)
     is_only_digest = reference.origin is ChartOrigin.OCI and reference.version == reference.digest
+    # A short version such as `1.4` passes here. It is rejected after the download if Helm treated it as a range.
     if not (is_only_digest or is_single_version(reference.tag)):
         reason = f"has version {reference.version!r}, which is not an exact version"
         raise _unpinned(reference, reason, "specify an exact version such as `1.2.3`", location)

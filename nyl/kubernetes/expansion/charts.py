@@ -2,7 +2,7 @@
 
 For a chart such as `web` 1.2.3 of `https://charts.example.com`, `Charts.chart` asks `DownloadReader` for a cached or
 vendored archive. If there is none, `Downloads` fetches it with Helm. `Charts.remote_file` loads a file likewise, over
-HTTPS. A chart directory, local or from Git, gets its missing dependencies in memory, like `helm dependency build`.
+HTTPS. A chart directory, local or from Git, is loaded together with its dependencies.
 """
 
 import hashlib
@@ -18,7 +18,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.http import certificate_fix, why_unanswered
 from nyl.core.yaml.scalars import WrittenFloat
-from nyl.kubernetes.expansion.chart_dependencies import _PACKAGED, _metadata, _with_dependencies
+from nyl.kubernetes.expansion.chart_dependencies import PACKAGED, chart_metadata, with_dependencies
 from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReference, is_exact_version
 from nyl.kubernetes.expansion.helm import Helm
 from nyl.kubernetes.expansion.local_charts import (
@@ -111,11 +111,11 @@ class Charts:
             return self._once(chart, lambda: self._pull(chart)) if chart.is_remote else local_chart(chart, project)
 
         with locate_errors(location):
-            return self._once((reference, project.folder, project.files), lambda: _with_dependencies(reference, load))
+            return self._once((reference, project.folder, project.files), lambda: with_dependencies(reference, load))
 
     def inputs(self, reference: ChartReference, project: ExpansionProject, location: Location) -> FoundChart:
         """Like `chart`, but omit the content of a packaged chart. Its archive is its only input."""
-        if reference.origin not in _PACKAGED:
+        if reference.origin not in PACKAGED:
             return self.chart(reference, project, location)
         with locate_errors(location):
             return self._pull(reference, unpack=False)
@@ -174,7 +174,7 @@ def _check_pin(reference: ChartReference, archive: bytes, title: str) -> None:
     if reference.origin is ChartOrigin.REPOSITORY and reference.digest not in ("", actual):
         fix = f"review the changes to the chart, then set `version: {reference.tag}@{actual}`"
         raise NylError(Code.DOWNLOAD_CHANGED, f"{title} has the digest {actual}.", fix)
-    version = _metadata(unpack_chart(archive, title), CHART_FILE).get("version")
+    version = chart_metadata(unpack_chart(archive, title), CHART_FILE).get("version")
     version = version.text if isinstance(version, WrittenFloat) else str(version)
     if reference.origin is ChartOrigin.GIT or version.removeprefix("v") == reference.tag.removeprefix("v"):
         return

@@ -82,8 +82,8 @@ class Kustomize(Program):
     def build(self, files: Mapping[str, bytes], directory: str, charts: KustomizeCharts | None = None) -> bytes:
         """Return the YAML that `kustomize build` prints for one directory of `files`.
 
-        If the kustomization has Helm charts, `charts.build` pulls and renders them, and reruns Kustomize after each
-        step. Raises ValueError with the reason if the build fails, and NylError if a chart fails.
+        nyl runs Helm itself, to pin and cache the charts. Kustomize stops at each Helm call, and `charts.build`
+        reruns it with the result. Raises ValueError with the reason if the build fails, and NylError if a chart fails.
         """
         content = ChartContent(files)
         key = digest_of([self.identity, content.digest, directory])
@@ -106,7 +106,7 @@ class Kustomize(Program):
         if result.failure:
             raise ValueError(result.failure.replace(f"{root}/", "").removeprefix("Error: "))
         has_rendered_charts = charts is not None and bool(charts.renders)
-        if not has_rendered_charts:
+        if not has_rendered_charts:  # `key` covers neither the downloaded charts nor Helm's version.
             self._outputs.put(key, zlib.compress(result.stdout, 1))
         return result.stdout
 
@@ -124,13 +124,13 @@ class KustomizeInput:
     sources: dict[str, str] = field(default_factory=dict)
     """The hex SHA-256 of each file that was read from the project's repository, by path."""
     folders: set[str] = field(default_factory=set)
-    """The directories that were listed there, including missing ones."""
+    """The directories of that repository that were listed, including missing ones."""
     artifacts: dict[str, str] = field(default_factory=dict)
     """The hex SHA-256 of each download, by its key in `store`."""
     unpinned_urls: set[str] = field(default_factory=set)
     """The URLs of remote files, whose content can change because no digest pins it."""
     links: dict[str, str] = field(default_factory=dict)
-    """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
+    """The target of each symlink that was followed. A missing path has '', so that its creation counts as a change."""
     charts: list[DeclaredChart] = field(default_factory=list)
     """The charts of the repository's own kustomizations, without those of remote bases."""
 

@@ -1,4 +1,9 @@
-"""Read the input options."""
+"""Handle the options with which `nyl render`, `nyl diff` and `nyl apply` set the inputs of one Release.
+
+For `--input replicas=5`, `read_overrides` returns `{"replicas": 5}`, which `check_overrides` validates. Other inputs
+come from the *bindings* in a DeploymentTarget's `spec.releaseInputs`, and `binding_group` chooses which of them apply.
+Without a target, or with `--defaults-only`, `unbound_inputs` uses the defaults instead.
+"""
 
 import json
 import shlex

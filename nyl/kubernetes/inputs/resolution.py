@@ -8,9 +8,7 @@ A Release declares an input such as `replicas: {type: integer, default: 1}`. Its
 
 A target selects its Releases through ApplicationGroups ("groups"), so a Release's address is `<group>/<release>`.
 
-`resolve_inputs` resolves a whole target, which has no overrides. `nyl render`, `nyl diff` and `nyl apply` work on one
-Release. They call `read_overrides` and `check_overrides`, and then either `binding_group` and `resolve_release` to use
-a target's bindings, or `unbound_inputs` to use none.
+`resolve_inputs` resolves a whole target, which has no overrides. `resolve_release` resolves one Release.
 
 A `fromPublication` binding reads a "state file" from the branch to which the target is published. If the binding also
 has `carryFileFromWorktree`, nyl publishes that untracked "carry file" as the state file, which is then "carried".
@@ -84,7 +82,7 @@ class ResolvedInputs(Struct, frozen=True):
 
 
 class ProjectSources(Struct, frozen=True, dict=True):
-    """The `InputSources` of one target. `tree` has the project's files, from a commit or the working tree."""
+    """Reads the files that a target's bindings name. `tree` has the project's files, committed or not."""
 
     tree: WholeTree
     git_files: GitFiles
@@ -161,6 +159,8 @@ def resolve_release(
 
 @dataclass
 class _Resolution:
+    """Collects errors across three steps: `check_and_read`, `effective` for each Release, and `result`."""
+
     context: BindingContext
     sources: InputSources
 

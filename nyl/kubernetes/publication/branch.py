@@ -1,11 +1,9 @@
-"""Read and update rendered manifests on a Git branch, without checking it out.
+"""Read rendered manifests from a Git branch, without checking it out.
 
 A DeploymentTarget (a "target") publishes its "tree" of files to one directory of a branch, its "prefix": for example,
 `staging` on `deploy/staging`. An index file in that directory lists the files that nyl owns.
 
-1. `read_head` fetches the branch and returns the directory as a `PublishedFolder`. `cached_head` works offline.
-2. The caller compares that directory with a newly rendered tree.
-3. `push_tree_changes` commits the differences, and pushes them only if the branch is still at the commit that was read.
+`read_head` fetches the branch and returns the directory as a `PublishedFolder`. `cached_head` works offline.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping

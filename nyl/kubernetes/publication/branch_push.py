@@ -1,4 +1,8 @@
-"""Push."""
+"""Commit and push changes to a *tree*, the rendered manifests in one directory (the *prefix*) of a Git branch.
+
+`push_tree_changes` pushes only if the branch is still at the commit from which the tree was read. If the push is not
+accepted, it fetches the branch to find out whether the commit arrived anyway, or another writer was first.
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 

@@ -12,10 +12,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from nyl.core.diagnostics import Diagnostic
 from nyl.kubernetes.declared.cluster_routes import with_assumption
 from nyl.kubernetes.model.layout import ObjectKey
-from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles
+from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_lost
 from nyl.kubernetes.publication.neighbours import Neighbour
 from nyl.kubernetes.publication.removals import move_warnings
-from nyl.kubernetes.publication.used_namespaces import is_lost
 
 
 def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neighbour]) -> Iterator[Diagnostic]:

@@ -57,19 +57,19 @@ _KEEP_VOLUMES = (
 )
 
 
-class _Conflict(Enum):
+class _PublishedBy(Enum):
     """Which of two targets has published an Application or object that both define."""
 
-    DECLARED = auto()
-    """Neither has. This update publishes it first, which blocks the neighbour's next publication."""
-    ADDED = auto()
-    """The neighbour has, and this update would publish it too."""
-    LIVE = auto()
-    """Both have. Separating them safely takes more publications, so this cannot be an error."""
+    NEITHER = auto()
+    """This update publishes it first, which blocks the neighbour's next publication."""
+    NEIGHBOUR = auto()
+    """This update would publish it a second time."""
+    BOTH = auto()
+    """Separating them safely takes more publications, so this cannot be an error."""
 
     @property
     def severity(self) -> Severity:
-        return Severity.ERROR if self is _Conflict.ADDED else Severity.WARNING
+        return Severity.ERROR if self is _PublishedBy.NEIGHBOUR else Severity.WARNING
 
 
 class CheckedUpdate(Struct, frozen=True):
@@ -101,7 +101,7 @@ def checked_update(
     conflicts = list(comparison.diagnostics())
     deployed_objects = comparison.old.objects.keys()
 
-    # Two checks depend on the neighbours' use of namespaces: the removal of a Namespace, and the target's own warnings.
+    # `check_with_namespace_users` runs a check with the namespaces that neighbours use, apart from `deployed_objects`.
     namespace_problems = check_with_namespace_users(
         partial(namespace_removal_errors, old, new), neighbours, deployed_objects
     )
@@ -145,14 +145,14 @@ class _Comparison(Struct, frozen=True):
             conflicts = _first_as_warning(conflicts)
         return with_assumption(conflicts, assumption)
 
-    def _conflict(self, neighbour: Neighbour, key: ObjectKey) -> _Conflict | None:
+    def _conflict(self, neighbour: Neighbour, key: ObjectKey) -> _PublishedBy | None:
         """Classify an object of the new tree, or return None if there is no conflict to report."""
         is_added = key not in self.old.objects
         if key not in neighbour.files.objects:
-            return _Conflict.DECLARED if is_added and key in neighbour.declared.objects else None
+            return _PublishedBy.NEITHER if is_added and key in neighbour.declared.objects else None
         if not keeps_object(neighbour, key):
-            return None
-        return _Conflict.ADDED if is_added else _Conflict.LIVE
+            return None  # The neighbour's next publication removes it, so it is moving here.
+        return _PublishedBy.NEIGHBOUR if is_added else _PublishedBy.BOTH
 
     def _already_overlaps(self, neighbour: Neighbour) -> bool:
         """Check whether both targets have published the same Application or object, and both will keep it."""
@@ -160,7 +160,7 @@ class _Comparison(Struct, frozen=True):
         for file, application in neighbour.files.applications.items():
             if file in self.old.paths and file in self.new.paths and keeps_application(neighbour, application):
                 return True
-        return any(self._conflict(neighbour, key) is _Conflict.LIVE for key in self._exclusive_objects())
+        return any(self._conflict(neighbour, key) is _PublishedBy.BOTH for key in self._exclusive_objects())
 
     def _arrival_warnings(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         """Warn about objects that move to this target before the neighbour has published their removal."""
@@ -185,19 +185,21 @@ class _Comparison(Struct, frozen=True):
             is_added = file not in self.old.paths
             theirs = neighbour.files.applications.get(file)
             if theirs is not None and keeps_application(neighbour, theirs):
-                conflict = _Conflict.ADDED if is_added else _Conflict.LIVE
+                conflict = _PublishedBy.NEIGHBOUR if is_added else _PublishedBy.BOTH
                 yield self._application_conflict(application, neighbour, conflict)
             elif theirs is None and is_added and str(application) in neighbour.declared.application_names:
-                yield self._application_conflict(application, neighbour, _Conflict.DECLARED)
+                yield self._application_conflict(application, neighbour, _PublishedBy.NEITHER)
 
-    def _application_conflict(self, application: TreeApplication, other: Neighbour, conflict: _Conflict) -> Diagnostic:
+    def _application_conflict(
+        self, application: TreeApplication, other: Neighbour, conflict: _PublishedBy
+    ) -> Diagnostic:
         name = self.tree.target.name
         location = Location.parse(self.tree.files[application.file].origin)
         template = f"{{% if target.metadata.name == '{name}' %}}{name}-{{% endif %}}{{{{ release.name }}}}"
         fix = f'set `applicationNameTemplate: "{template}"` in the spec of its ApplicationGroup'
         if application.is_catalog:  # The "catalog" is the parent Application that syncs the others, its "children".
             fix = f"set `spec.catalogApplication.name: {name}-catalog` in DeploymentTarget {name}"
-        elif conflict is _Conflict.LIVE:
+        elif conflict is _PublishedBy.BOTH:
             fix = f"publish {ORPHAN_POLICY} in both targets and wait until Argo CD has synced it, then {fix}"
         elif self.old.children:
             fix += f"; if the group is already deployed, first publish {ORPHAN_POLICY}, or Argo CD deletes its volumes"
@@ -213,7 +215,7 @@ class _Comparison(Struct, frozen=True):
 
     def _shared_objects(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         """Yield one diagnostic per Application and type of conflict, listing the objects that the neighbour has too."""
-        conflicts: dict[tuple[TreeApplication, _Conflict], dict[ObjectKey, FileFacts]] = {}
+        conflicts: dict[tuple[TreeApplication, _PublishedBy], dict[ObjectKey, FileFacts]] = {}
         for key in self._exclusive_objects():
             if conflict := self._conflict(neighbour, key):
                 found = self.new.objects[key]
@@ -222,14 +224,14 @@ class _Comparison(Struct, frozen=True):
         for (application, conflict), objects in conflicts.items():
             other_owner = neighbour.describe(owner_in_neighbour(neighbour, next(iter(objects)), application))
             fix = self._object_fix(objects, application, conflict)
-            if conflict is _Conflict.ADDED:
+            if conflict is _PublishedBy.NEIGHBOUR:
                 fix += f"; to move the objects instead, remove them from {neighbour.name} and publish that target first"
             yield _object_conflict(objects, name, f"Application {other_owner}", fix, conflict.severity)
 
-    def _object_fix(self, objects: Collection[ObjectKey], application: TreeApplication, conflict: _Conflict) -> str:
+    def _object_fix(self, objects: Collection[ObjectKey], application: TreeApplication, conflict: _PublishedBy) -> str:
         name = self.tree.target.name
         namespace = application.destination_namespace
-        if conflict is _Conflict.LIVE:
+        if conflict is _PublishedBy.BOTH:
             return (
                 f"publish the annotation {KEEP_ANNOTATION} on these objects and the group's volumes, and "
                 "`namespace.policy: Retain` in the group, in both targets; when Argo CD has synced that change, "

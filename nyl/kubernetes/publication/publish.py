@@ -29,9 +29,9 @@ from nyl.kubernetes.model.tree import EditKind, ExistingFiles, ManualEdit, Rende
 from nyl.kubernetes.publication.applications import TreeFiles, published_applications
 from nyl.kubernetes.publication.branch import BranchPlace, PublishedFolder
 from nyl.kubernetes.publication.branch_push import CommitAuthor, publication_message, push_tree_changes, with_trailers
+from nyl.kubernetes.publication.namespaces import OtherUsers, no_other_users
 from nyl.kubernetes.publication.removals import overlap_warning, removal_warnings, restoration_warnings
 from nyl.kubernetes.publication.tree_update import TreeUpdate, foreign_tree, tree_update
-from nyl.kubernetes.publication.used_namespaces import OtherUsers, no_other_users
 from nyl.kubernetes.rendering.reuse import ToolChange, tool_changes
 
 _RESERVED = (".git", ".github")

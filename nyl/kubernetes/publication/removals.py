@@ -1,14 +1,13 @@
-"""Predict what Argo CD does when objects are removed or moved, and report if that loses data or gets stuck.
+"""Predict what Argo CD does when objects are removed or moved, and warn if that loses data or gets stuck.
 
 A tree is the directory of manifests that nyl publishes for one DeploymentTarget. It has a directory for each Argo CD
 Application. The Applications themselves are synced by a parent Application, the catalog (an "app of apps").
 
 For example, deleting the Release `web` removes its Application from the tree, so the catalog prunes the Application.
-If the Application `cascades`, Argo CD deletes its objects too, including a Namespace that `api` may still use.
+If the Application `cascades`, Argo CD deletes its objects too.
 
 The functions compare the `old` tree with the `new` one that replaces it. An old Application's `successor` is the same
-Application in the new tree, or None if it is removed. Callers use `outliving_files` and `namespace_errors` to plan an
-update, and then the functions named `*_warning` and `*_warnings` to describe it.
+Application in the new tree, or None if it is removed. `removal_warnings` describes a whole update.
 
 `tree.contents[application]` maps each object's *name* to its path in the tree. The name is the path in the
 Application's directory, such as `service/shop/web.yaml`, so it stays the same in another Application.
@@ -31,15 +30,10 @@ from nyl.kubernetes.publication.applications import (
     catalog_deletion_command,
     confirming_command,
     is_deleted_with,
+    is_lost,
     orphaning_command,
 )
-from nyl.kubernetes.publication.used_namespaces import (
-    OtherUsers,
-    _namespace_warnings,
-    _used_namespaces,
-    is_lost,
-    no_other_users,
-)
+from nyl.kubernetes.publication.namespaces import OtherUsers, namespace_warnings, no_other_users, used_namespaces
 
 _DATA_KIND_PREFIXES = ("Persistent", "Stateful", "Namesp")
 """Match the kinds that contain data: PersistentVolume, PersistentVolumeClaim, StatefulSet and Namespace."""
@@ -66,7 +60,7 @@ def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
 
 
 def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_other_users) -> Iterator[Diagnostic]:
-    """Yield the warnings about the Applications and objects that the new tree removes or moves."""
+    """Yield the warnings about removed or moved Applications and objects. `others` finds other targets' objects."""
     new_owners = _new_owners(old, new)
     for application, old_objects in old.contents.items():
         successor = new.applications.get(application.file)
@@ -81,11 +75,11 @@ def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_oth
             is_preview = new.has_application_set
             yield replace(warning, fix=_PREVIEW_MOVE_FIX) if is_preview else warning
 
-        used_namespaces = list(_used_namespaces(old, new, application, others))
-        if used_namespaces:
+        in_use = list(used_namespaces(old, new, application, others))
+        if in_use:
             # Skip the deletion and pruning warnings, which may advise confirming the deletion. That would delete the
             # Namespace together with the objects that other Applications have in it.
-            yield from _namespace_warnings(used_namespaces)
+            yield from namespace_warnings(in_use)
         elif successor is None:
             yield from deletion_warnings(old, application)
         else:

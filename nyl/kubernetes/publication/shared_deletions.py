@@ -17,8 +17,8 @@ from nyl.kubernetes.catalog.options import SYNC_OPTIONS
 from nyl.kubernetes.declared.cluster_routes import with_assumption
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.publication.applications import TreeFiles, is_deleted_with
+from nyl.kubernetes.publication.namespaces import OtherUsers, namespace_errors
 from nyl.kubernetes.publication.neighbours import NO_FILES, Neighbour
-from nyl.kubernetes.publication.used_namespaces import OtherUsers, namespace_errors
 
 KEEP_ANNOTATION = f"`{SYNC_OPTIONS}: Prune=false,Delete=false`"
 ORPHAN_POLICY = "`applicationDeletionPolicy: Orphan`"

@@ -4,7 +4,8 @@
     _nyl/namespaces/  generated Namespaces that belong to no Release
     _nyl/catalog/     the catalog: Argo CD's Applications and AppProjects, and a parent Application that syncs them
 
-A tree can also have state files, which contain values for the inputs of Releases.
+A tree can also have *state files*, such as `images.json`, which contain values for the inputs of Releases. When it
+is written, it gets an *index*, which lists its files and the sources that they were rendered from.
 
 `TreeAssembly.tree` generates the Namespaces and the catalog, checks the list of all files for conflicts, and collects
 the warnings. It needs only each file's `FileFacts`: its hashes, the object in it, and its source line. The contents of
@@ -81,22 +82,24 @@ class TreeAssembly(Struct, frozen=True):
             problems.add(problem)
         source_digests = self._source_digests(problems)
         problems.raise_any()
+        all_sources = {**source_digests, **self.inputs.provenance}  # `provenance` has the inputs' files and values.
         target = self.plan.target
         return RenderedTree(
             target=target.target,
             cluster=target.cluster,
             files=dict(sorted(files)),
             contents=CompiledContents({path: file.content for path, file in extra_files.items()}, contents),
-            inputs=dict(sorted({**source_digests, **self.inputs.provenance}.items())),
+            inputs=dict(sorted(all_sources.items())),
             commit=self.plan.session.commit,
             releases=len(self.releases),
+            # State files that the tree does not contain, but that publishing must not remove:
             read_state=self.inputs.read_state,
             suspended_state=self.inputs.suspended_state,
             warnings=(
                 *self._rendering_warnings(),
                 *argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
-                *unused_manifests(self.plan, source_digests.keys() | self.inputs.provenance.keys()),
-                *unfiltered_warnings(self.plan.session.unfiltered),
+                *unused_manifests(self.plan, all_sources.keys()),
+                *unfiltered_warnings(self.plan.session.unfiltered),  # files whose Git filter is not set up
             ),
             project=self.plan.session.identity,
             unreadable=self.plan.unreadable,
@@ -126,7 +129,7 @@ class TreeAssembly(Struct, frozen=True):
                 yield folder
 
     def _default_namespaces(self) -> Iterator[tuple[str, str]]:
-        """Yield the path of each object that may or may not be namespaced, and the namespace that it would get."""
+        """Yield the path of each object whose CRD is unknown, with the namespace to assume when finding duplicates."""
         for address, release in self.releases.items():
             unknown = kinds_of_unknown_scope([release])
             if not unknown:
@@ -138,11 +141,11 @@ class TreeAssembly(Struct, frozen=True):
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
-        # Errors suggest a namespace to declare. Given the target's name `dev`, they suggest
-        # `shop-{{ target.metadata.name }}` in place of `shop-dev`, which also works for previews.
-        name_for_fixes = self.plan.target.name if has_previews else None
+        # An error's fix may say to declare the namespace `shop-dev`. Previews need other namespaces, so with them, the
+        # fix replaces the target's name with a template: `shop-{{ target.metadata.name }}`.
+        name_to_template = self.plan.target.name if has_previews else None
         try:
-            managed = managed_namespaces(self.namespace_users(), self.plan.groups, name_for_fixes)
+            managed = managed_namespaces(self.namespace_users(), self.plan.groups, name_to_template)
         except NylError as error:
             problems.add(error)
             managed = ()

@@ -1,10 +1,10 @@
-"""The inputs and result of rendering one Release, and a cache that keeps the result until a dependency changes.
+"""The inputs and result of rendering one Release.
 
 A Release's bundle is the file that declares it (the entry file) and the files that it includes. They are Jinja
 templates with the variables `values`, `cluster` and `target`, and `inputs` if the Release declares any.
 
 A `ReleaseJob` combines a `BundleSource`, which locates these files, with the `ReleaseTemplates` that render each one to
-a `BundleText`. Running the job produces a `FreshRelease`, which `ReleaseCache` stores as a `CachedRelease`.
+a `BundleText`. Running the job produces a `FreshRelease`.
 
 A DeploymentTarget has one `BundleTemplates`, whose `with_inputs` returns the `ReleaseTemplates` of each Release.
 """

@@ -4,8 +4,10 @@
 2. `_expand_bundle` replaces documents such as a HelmChart with the objects that they generate.
 3. `_render_files` sets default namespaces, and serializes the objects.
 
-Only step 2 runs in parallel. If the Release is unchanged since it was published, that step copies its published files
-instead, and step 3 is skipped. Either way, the result is a `FreshRelease`.
+Only step 2 runs in parallel. If the Release is unchanged since it was published, `_published_copy` replaces steps 2
+and 3. Either way, the result is a `FreshRelease`: the files, and the *dependencies* that were read to produce them.
+
+A kind's *scope* is namespaced or cluster-wide. For a custom kind, a CRD in any of the Releases may declare it.
 """
 
 from collections import deque
@@ -43,7 +45,7 @@ def render_releases(
 ) -> Iterator[tuple[ReleaseJob, FreshRelease]]:
     """Yield rendered Releases in any order, then raise all errors together.
 
-    `scopes` says which custom kinds are namespaced. The caller may add those of each Release's CRDs while it iterates.
+    While it iterates, the caller may add the scopes that each Release's CRDs declare to `scopes`.
     With `published`, an unchanged Release is copied from the published branch instead of being expanded.
     """
     problems = Problems()
@@ -107,14 +109,18 @@ def _expand_bundle(
     context = ExpansionContext(
         job.project, job.destination or "default", job.kube_version, job.api_versions, job.cluster
     )
-    if published is not None:
-        # List the Release's source files and downloads without running a tool. `restore` takes that list as a Release
-        # without files, and adds the published files if nothing has changed.
-        dependencies = expander.expand(bundle.manifests, replace(context, only_inputs=True))
-        release_without_files = _render_files(job, bundle, replace(dependencies, manifests=()), scopes={}).release
-        if reused := published.restore(job, release_without_files):
-            return reused
-    return expander.expand(bundle.manifests, context)
+    copy = _published_copy(job, bundle, expander, context, published) if published is not None else None
+    return copy or expander.expand(bundle.manifests, context)
+
+
+def _published_copy(
+    job: ReleaseJob, bundle: Bundle, expander: Expander, context: ExpansionContext, published: PublishedReleases
+) -> FreshRelease | None:
+    """Return the published files, or None if a dependency has changed. Neither Helm nor Kustomize renders anything."""
+    dry_run = expander.expand(bundle.manifests, replace(context, only_inputs=True))
+    # Rendering no objects leaves only the dependencies, which `restore` compares with those that were published.
+    dependencies = _render_files(job, bundle, replace(dry_run, manifests=()), scopes={}).release
+    return published.restore(job, dependencies)
 
 
 def _collect_result(

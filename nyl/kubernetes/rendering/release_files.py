@@ -136,28 +136,21 @@ class ReleaseFiles:
             raise SopsEncrypted(f"a value in {_describe(placed)}", placed.location)
         facts = file_facts(placed, content)
         assert facts.identity is not None
-        # `file_identity` names the file. Duplicates are found by `facts.identity`, which differs in that it omits the
-        # namespace of a cluster-wide kind.
-        file_identity = placed.identity
-        if file_identity.is_generated:
-            # Several hooks can have the same `generateName`, so their files are numbered.
-            self._hooks_per_prefix[file_identity] += 1
-            name = f"{file_identity.name}.hook-{self._hooks_per_prefix[file_identity]}"
-            file_identity = ObjectIdentity(file_identity.group, file_identity.kind, file_identity.namespace, name)
-        elif (first := self._by_identity.get(facts.identity)) is not None:
+        # `facts.identity` omits the namespace of a cluster-wide kind, because Kubernetes ignores it.
+        first = self._by_identity.get(facts.identity)
+        if first is not None and not placed.identity.is_generated:
             if first.value == placed.value:
                 return  # An exact duplicate is written once.
             origin = f"{first.location}{_origin_of(first)}"
             raise duplicate_object_error(facts.identity, origin, facts.origin, _origin_of(placed))
         self._by_identity[facts.identity] = placed
-        path = manifest_path(file_identity)
+        path = self._new_path(placed.identity)
         if path in self.files:
             raise _path_collision_error(path, self.files[path], placed)
         self.files[path] = facts
         self.bodies.append(content)
-        definition = declared_scope(placed)  # None unless the object is a CRD
-        if definition is not None:
-            kind, scope = definition
+        if crd := declared_scope(placed):
+            kind, scope = crd
             self.scopes[kind] = scope
         if _is_plain_secret(placed):
             self.warnings.append(_secret_warning(placed))
@@ -171,6 +164,14 @@ class ReleaseFiles:
             except NylError as error:
                 problems.add(error)
         problems.raise_any()
+
+    def _new_path(self, identity: ObjectIdentity) -> str:
+        """Return an object's path. Several hooks can have the same `generateName`, so their files are numbered."""
+        if not identity.is_generated:
+            return manifest_path(identity)
+        self._hooks_per_prefix[identity] += 1
+        name = f"{identity.name}.hook-{self._hooks_per_prefix[identity]}"
+        return manifest_path(ObjectIdentity(identity.group, identity.kind, identity.namespace, name))
 
     def _serialized(self, manifest: Manifest) -> tuple[Manifest, bytes]:
         try:

@@ -57,6 +57,7 @@ def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]
 
 def kinds_of_unknown_scope(releases: Iterable[RenderedRelease]) -> set[KindName]:
     """Return the API group and name of each kind of unknown scope that the Releases use."""
+    # `open_kinds` has the scope of each kind that is not built in, or None if no CRD declares it.
     return {kind for release in releases for kind, scope in release.open_kinds.items() if scope is None}
 
 
@@ -111,8 +112,8 @@ def unused_manifests(selection: TargetReleases, used: Collection[str]) -> Iterat
     """Warn about the project's manifests whose paths are not in `used`, except in chart and Kustomize directories."""
     tree = selection.session.tree
     if isinstance(tree, RecordingTree):
-        # This rendering only computes a fingerprint for the unit's execution key. That is cached until a file that was
-        # read changes, so unused files must not be read.
+        # This rendering only computes the unit's execution key, and has to be repeated whenever a file that it read
+        # changes. Reading the unused files would make their edits repeat it too.
         return
     for group in selection.groups.values():
         if group.source.is_remote:

@@ -32,14 +32,14 @@ class Vendored(Struct, frozen=True):
     """The download cache. None if `vendor.mode` is `required`, which forbids downloads."""
 
     def digest(self, key: str) -> str | None:
-        """Return the digest from the snapshot or the fallback."""
+        """Return the digest from the snapshot or the download cache."""
         vendored = self.snapshot.entries.get(key)
         if vendored or self.elsewhere is None:
             return vendored
         return self.elsewhere.digest(key)
 
     def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
-        """Read a download. Raises NYL-VENDOR-CORRUPT, and NYL-VENDOR-MISSING if there is no fallback."""
+        """Read a download. Raises NYL-VENDOR-CORRUPT, and NYL-VENDOR-MISSING if it must be vendored but is not."""
         vendored = self.snapshot.get(key)
         if vendored is not None:
             return vendored
@@ -70,7 +70,7 @@ class Recorder:
         return None
 
     def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
-        """Read and record a download from the previous snapshot or the fallback."""
+        """Read and record a download from the previous snapshot or the download cache."""
         with self._lock:
             content = self.found.get(key)
         if content is None:

@@ -1,4 +1,14 @@
-"""Containers."""
+"""Describe why a Pod's containers do not run, and recognize a crash loop. Pure.
+
+| Container | The problem's `state` |
+| --- | --- |
+| Has restarted at least three times, exited after short runs, and is not running | DEGRADED: a crash loop |
+| Has crashed after short runs, but fewer times, or has just started again | PROGRESSING: it may recover |
+| Has another problem, such as an image that cannot be pulled | HEALTHY: Argo CD's status decides |
+
+A container's output can contain secrets. That output also appears in termination messages, in the events of probes and
+lifecycle hooks, and in the runtime's errors. From those texts, only the phrases in `_SAFE_TO_QUOTE` are reported.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -9,15 +19,13 @@ from nyl.core.text import counted
 from nyl.units.publication.health import State
 from nyl.units.publication.live import one_line
 from nyl.units.publication.workloads import (
-    _NEVER,
+    NEVER,
     STABLE_AFTER,
+    ContainerStateDetails,
+    ContainerStatus,
     PodProblem,
     WarningEvent,
     Workload,
-    _Container,
-    _describe_command,
-    _latest_event,
-    _StateDetails,
 )
 
 _RESTARTS_OF_A_LOOP = 3
@@ -38,7 +46,8 @@ _SAFE_TO_QUOTE = re.compile(
 )
 
 
-def _container_problems(pod: Workload, events: Sequence[WarningEvent], now: datetime) -> Iterator[PodProblem]:
+def container_problems(pod: Workload, events: Sequence[WarningEvent], now: datetime) -> Iterator[PodProblem]:
+    """Yield at most one problem per container, such as "container web exited with code 1; 4 restarts"."""
     status = pod.status
     # kubelet marks an init container as ready when it has succeeded.
     initializing = [each for each in status.init_container_statuses if not (each.ready and each.state.terminated)]
@@ -46,12 +55,12 @@ def _container_problems(pod: Workload, events: Sequence[WarningEvent], now: date
         for container in containers:
             # An event's field path looks like `spec.containers{web}`.
             own_events = [each for each in events if each.involved_object.field_path.endswith(f"{{{container.name}}}")]
-            if problem := _container_problem(pod, container, own_events, now):
+            if problem := _problem_of_container(pod, container, own_events, now):
                 yield replace(problem, text=f"{noun} {container.name} {problem.text}")
 
 
-def _container_problem(
-    pod: Workload, container: _Container, events: Sequence[WarningEvent], now: datetime
+def _problem_of_container(
+    pod: Workload, container: ContainerStatus, events: Sequence[WarningEvent], now: datetime
 ) -> PodProblem | None:
     """Return a problem such as "cannot start: …", to which the caller prepends the container's name.
 
@@ -61,31 +70,33 @@ def _container_problem(
         return None
     state = container.state
     if state.waiting and state.waiting.reason in _CONFIGURATION_ERRORS:
-        return PodProblem(f"cannot start: {one_line(state.waiting.message)}", _describe_command(pod))
+        return PodProblem(f"cannot start: {one_line(state.waiting.message)}", pod.describe_command)
     if crash := _crash(pod, container, events, now):
         return crash
     if state.waiting:
         return PodProblem(
-            f"cannot start: {state.waiting.reason}{_safe_excerpt(state.waiting.message)}", _describe_command(pod)
+            f"cannot start: {state.waiting.reason}{_safe_excerpt(state.waiting.message)}", pod.describe_command
         )
     if container.ready or not state.running:
         return None
     probe = _failed_probe(pod, events, _PROBES, since=state.running.started_at)
-    return PodProblem(f"fails {probe}", _describe_command(pod)) if probe else None
+    return PodProblem(f"fails {probe}", pod.describe_command) if probe else None
 
 
-def _crash(pod: Workload, container: _Container, events: Sequence[WarningEvent], now: datetime) -> PodProblem | None:
-    """Describe the container's latest exit, unless it was a task's success or the container has recovered.
+def _crash(
+    pod: Workload, container: ContainerStatus, events: Sequence[WarningEvent], now: datetime
+) -> PodProblem | None:
+    """Describe the container's latest exit, unless it finished successfully or the container has recovered.
 
     Looking for CrashLoopBackOff is not enough, because kubelet can report `terminated` for most of the back-off.
     """
     running = container.state.running
-    if running and now - (running.started_at or _NEVER) >= STABLE_AFTER:
+    if running and now - (running.started_at or NEVER) >= STABLE_AFTER:
         return None
     runs = [each for each in (container.state.terminated, container.last_state.terminated) if each]
     if running and container.restart_count and not runs:  # kubelet's garbage collection has removed the previous run.
         text = f"has just started again; {counted(container.restart_count, 'restart')}"
-        return PodProblem(text, _describe_command(pod), State.PROGRESSING)
+        return PodProblem(text, pod.describe_command, State.PROGRESSING)
     if not runs:
         return None
     last = runs[0]  # The most recent run comes first.
@@ -96,14 +107,14 @@ def _crash(pod: Workload, container: _Container, events: Sequence[WarningEvent],
 
 
 def _exit_problem(
-    pod: Workload, container: _Container, last: _StateDetails, events: Sequence[WarningEvent], state: State
+    pod: Workload, container: ContainerStatus, last: ContainerStateDetails, events: Sequence[WarningEvent], state: State
 ) -> PodProblem:
     restarts = f"; {counted(container.restart_count, 'restart')}" if container.restart_count else ""
     if last.reason == "OOMKilled":
-        return PodProblem(f"ran out of memory and was OOMKilled{restarts}", _describe_command(pod), state)
+        return PodProblem(f"ran out of memory and was OOMKilled{restarts}", pod.describe_command, state)
     if last.reason == "StartError":
         return PodProblem(
-            f"cannot start its command{_safe_excerpt(last.message)}{restarts}", _describe_command(pod), state
+            f"cannot start its command{_safe_excerpt(last.message)}{restarts}", pod.describe_command, state
         )
     # kubelet throttles a Pod's events after a few restarts. If the container was stopped, as kubelet does after a
     # failed probe, the probe's event from an earlier run therefore counts too.
@@ -116,7 +127,7 @@ def _exit_problem(
     return PodProblem(f"exited with code {last.exit_code}{cause}{restarts}", logs, state)
 
 
-def _state_after_crash(runs: Sequence[_StateDetails], container: _Container) -> State:
+def _state_after_crash(runs: Sequence[ContainerStateDetails], container: ContainerStatus) -> State:
     """Decide whether a crash is a loop. The restart count may be months old, so the latest runs must be short too."""
     if not all(run.was_short for run in runs):
         return State.HEALTHY
@@ -132,8 +143,8 @@ def _failed_probe(
 
     Failures before `since` are ignored.
     """
-    event = _latest_event([each for each in events if each.message.startswith(probes)], pod, "Unhealthy")
-    if event is None or (event.last_timestamp or _NEVER) < (since or _NEVER):
+    event = pod.latest_event([each for each in events if each.message.startswith(probes)], "Unhealthy")
+    if event is None or (event.last_timestamp or NEVER) < (since or NEVER):
         return ""
     return f"its {event.message.split()[0].lower()} probe{_safe_excerpt(event.message)}"
 

@@ -1,6 +1,14 @@
-"""Describe plans."""
+"""Describe a change to a *tree*, the directory of manifests that a unit publishes to a Git branch for Argo CD.
+
+    publish DeploymentTarget prod to ...: 1 file added          from `planned_change`
+    remove the tree of DeploymentTarget prod from ...:          from `planned_teardown`
+
+Each returns that text and a change digest. The tree's *index* is a file that lists the others and names their owner.
+A teardown first removes the tree's `children`, its Applications except their parent, and later the other files.
+"""
 
 from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
 
 from nyl.core.canonical import digest
 from nyl.core.clock import format_duration
@@ -11,8 +19,10 @@ from nyl.kubernetes.publication.applications import TreeFiles
 from nyl.kubernetes.publication.tree_update import TreeUpdate
 from nyl.units.outcomes import Planned, PlanSection, SectionKind
 from nyl.units.publication.manifest_changes import DiffKind, ManifestDiff, destructions, resource_changes
-from nyl.units.publication.published_tree import CurrentTree
 from nyl.units.publication.waiting import WaitPolicy, WaitStrategy
+
+if TYPE_CHECKING:
+    from nyl.units.publication.published_tree import CurrentTree
 
 _MAX_LISTED = 100
 _MINOR_CHANGES = {
@@ -32,7 +42,7 @@ def planned_change(
         # The objects in `update.kept` are removed too. Their files stay so that Argo CD can run their delete hooks.
         "removed": [*changes.removed, *update.kept],
     }
-    summary = "" if update.is_empty else "\n".join([*_plan_lines(tree, update, diffs), ""])
+    summary = "" if update.is_empty else "\n".join([*_publication_lines(tree, update, diffs), ""])
     if not diffs:
         return Planned(summary, digest(facts))
     # A blank line separates each text from the next. A section records how many lines of the joined text it covers.
@@ -63,7 +73,7 @@ def list_changes(sign: str, paths: Sequence[str]) -> Iterator[str]:
         yield f"  {sign} … and {len(paths) - _MAX_LISTED} more"
 
 
-def _plan_lines(tree: RenderedTree, update: TreeUpdate, diffs: Sequence[ManifestDiff]) -> Iterator[str]:
+def _publication_lines(tree: RenderedTree, update: TreeUpdate, diffs: Sequence[ManifestDiff]) -> Iterator[str]:
     changes = update.changes
     # A ConfigMap or Secret that only gets a new hash in its name counts as changed, instead of added and removed.
     renamed = {diff.path: diff.previous_path for diff in diffs if diff.previous_path}
@@ -88,7 +98,7 @@ def _plan_lines(tree: RenderedTree, update: TreeUpdate, diffs: Sequence[Manifest
         yield from list_changes("!", [str(obstacle) for obstacle in changes.obstacles])
 
 
-def planned_teardown(environment: str, tree: CurrentTree, policy: WaitPolicy) -> Planned:
+def planned_teardown(environment: str, tree: "CurrentTree", policy: WaitPolicy) -> Planned:
     """Describe a tree's removal. The digest covers the files but not the wait policy."""
     facts = {**destination_facts(environment, tree.target), "removed": dict(tree.index.files)}
     old_files = tree.published.read_many(tree.index.files)
@@ -102,7 +112,7 @@ def empty_teardown_plan(environment: str, target: str) -> Planned:
     return Planned("", digest({"environment": environment, "target": target, "removed": {}}), (), ())
 
 
-def _teardown_lines(tree: CurrentTree, policy: WaitPolicy) -> Iterator[str]:
+def _teardown_lines(tree: "CurrentTree", policy: WaitPolicy) -> Iterator[str]:
     rest = len(tree.index.files) - len({child.path for child in tree.children})
     yield f"remove the tree of DeploymentTarget {tree.target.name} from {tree.place}:"
     yield f"  phase one: {counted(len(tree.children), 'Application')}"

@@ -1,30 +1,21 @@
-"""Find out why a workload's Pods do not run, and recognize a crash loop. Pure.
+"""Find out why a workload's Pods do not run. Pure.
 
 `pod_problem` finds the Pods of one workload and describes a problem, such as "container web exited with code 1;
-4 restarts". `may_be_crash_looping` checks a single Pod, without its owner or events.
+4 restarts". Its `resource` is Argo CD's summary of the workload. `may_be_crash_looping` checks a single Pod.
 
 The containers of a Deployment, StatefulSet or DaemonSet should keep running. Those of a Job or a standalone Pod, a
 "task", are expected to exit.
 
-A container's output can contain secrets. That output also appears in termination messages, in the events of probes and
-lifecycle hooks, and in the runtime's errors. From those texts, only the phrases in `_SAFE_TO_QUOTE` are reported.
+A problem's `state` can make a rollout fail. With the default, HEALTHY, the problem only explains Argo CD's own status.
 """
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from nyl.units.publication.containers import _container_problems
+from nyl.units.publication.containers import container_problems
 from nyl.units.publication.health import State
 from nyl.units.publication.live import Resource, one_line
-from nyl.units.publication.workloads import (
-    _NEVER,
-    NamespaceListing,
-    PodProblem,
-    WarningEvent,
-    Workload,
-    _describe_command,
-    _latest_event,
-)
+from nyl.units.publication.workloads import NEVER, NamespaceListing, PodProblem, WarningEvent, Workload
 
 _LONG_RUNNING_KINDS = (("apps", "Deployment"), ("apps", "StatefulSet"), ("apps", "DaemonSet"))
 _TASK_KINDS = (("batch", "Job"), ("", "Pod"))
@@ -46,22 +37,22 @@ def is_long_running(resource: Resource) -> bool:
 
 def may_be_crash_looping(pod: Workload, now: datetime) -> bool:
     """Return whether a Pod has a container that crashed after a short run, and has not recovered yet."""
-    return _is_active(pod) and any(each.state > State.HEALTHY for each in _container_problems(pod, (), now))
+    return _is_active(pod) and any(each.state > State.HEALTHY for each in container_problems(pod, (), now))
 
 
 def pod_problem(resource: Resource, workload: Workload, listing: NamespaceListing, now: datetime) -> PodProblem | None:
     """Return the worst problem among the Pods of a workload's current revision, or why a Pod is missing."""
     if workload.metadata.annotations.get(_IGNORE_HEALTH) == "true" or workload.condition("Complete"):
         return None
-    pods = sorted(_current_pods(workload, listing), key=lambda pod: pod.metadata.creation_timestamp or _NEVER)
-    problems = [problem for pod in reversed(pods) for problem in _problems(pod, listing.events, now)]
+    pods = sorted(_current_pods(workload, listing), key=lambda pod: pod.metadata.creation_timestamp or NEVER)
+    problems = [problem for pod in reversed(pods) for problem in _problems_of_pod(pod, listing.events, now)]
     if not problems:
         blocker = _blocking_pod(resource, workload, listing, now)
         return blocker or _creation_problem(resource, workload, pods, listing.events)
     if is_long_running(resource) and not resource.requires_pruning:
         return max(problems, key=lambda problem: problem.state)
-    # Report the newest Pod's problem as HEALTHY. A task has its own limit for failures, such as `backoffLimit`,
-    # and a workload that was removed from Git and is kept on purpose must not fail the rollout.
+    # Report the newest Pod's problem without failing the rollout. A task has its own limit for failures, such as
+    # `backoffLimit`, and a workload that `requires_pruning` was removed from Git and may be kept on purpose.
     return PodProblem(problems[0].text, problems[0].arguments)
 
 
@@ -71,7 +62,7 @@ def _current_pods(workload: Workload, listing: NamespaceListing) -> list[Workloa
     if workload.kind == "Job":
         return [pod for pod in listing.pods if pod.is_owned_by(workload)]
     if workload.status.observed_generation < workload.metadata.generation:
-        return []
+        return []  # The controller has not seen the latest spec, so the workload's revision is outdated.
     return [pod for pod in listing.pods if _is_active(pod) and _has_current_revision(pod, workload, listing)]
 
 
@@ -99,11 +90,11 @@ def _blocking_pod(resource: Resource, owner: Workload, listing: NamespaceListing
         return None
     for pod in filter(_is_active, listing.pods):
         is_outdated = pod.is_owned_by(owner) and not _has_current_revision(pod, owner, listing)
-        if is_outdated and not pod.condition("Ready") and any(_problems(pod, listing.events, now)):
+        if is_outdated and not pod.condition("Ready") and any(_problems_of_pod(pod, listing.events, now)):
             delete = f"kubectl -n {resource.namespace} delete pod {pod.metadata.name}"
             # The advice is conditional, because the Pod may only be slow to start, as during a database's recovery.
             text = f"the update waits for an older Pod that is not ready; run `{delete}` if it cannot recover"
-            return PodProblem(text, _describe_command(pod))
+            return PodProblem(text, pod.describe_command)
     return None
 
 
@@ -117,15 +108,15 @@ def _creation_problem(
     # An event remains for an hour after its cause is fixed, so use it only if a Pod is still missing. While another Pod
     # is starting, a missing Pod is normal, because a StatefulSet creates its Pods one at a time.
     is_missing = len(pods) < workload.wanted_pods and all(pod.condition("Ready") for pod in pods)
-    if is_missing and (event := _latest_event(events, workload, "FailedCreate")):
+    if is_missing and (event := workload.latest_event(events, "FailedCreate")):
         return PodProblem(one_line(event.message), describe)
     return None
 
 
-def _problems(pod: Workload, events: Sequence[WarningEvent], now: datetime) -> Iterator[PodProblem]:
+def _problems_of_pod(pod: Workload, events: Sequence[WarningEvent], now: datetime) -> Iterator[PodProblem]:
     if unscheduled := pod.condition("PodScheduled", "False"):
-        yield PodProblem(f"a Pod cannot be scheduled: {one_line(unscheduled.message)}", _describe_command(pod))
-    yield from _container_problems(pod, events, now)
+        yield PodProblem(f"a Pod cannot be scheduled: {one_line(unscheduled.message)}", pod.describe_command)
+    yield from container_problems(pod, events, now)
     containers = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-    if all(each.is_being_created for each in containers) and (event := _latest_event(events, pod, *_SETUP_EVENTS)):
-        yield PodProblem(f"a Pod cannot start: {one_line(event.message)}", _describe_command(pod))
+    if all(each.is_being_created for each in containers) and (event := pod.latest_event(events, *_SETUP_EVENTS)):
+        yield PodProblem(f"a Pod cannot start: {one_line(event.message)}", pod.describe_command)

@@ -38,7 +38,7 @@ _MAX_STATUS_AGE = timedelta(minutes=10)
 """The age up to which a status is recent. It covers two of Argo CD's default refresh intervals, and clock skew."""
 _MAX_STATUS_AGE_IN_INTERVALS = 3
 """If Argo CD is configured with a long refresh interval, a status is recent for this many intervals."""
-_REFRESH_SECONDS = 30
+_STALE_WAIT_SECONDS = 30
 """The time that a verification waits for Argo CD to refresh an old status."""
 _REPEAT_REFRESH_SECONDS = 30
 """The time between two refreshes of an Application that is not healthy yet."""
@@ -61,7 +61,7 @@ def open_watch(
 
 
 class RolloutWatch:
-    """Compares a published tree with the cluster."""
+    """Compares a published tree with the cluster. Use each instance for one `wait` or one `check`."""
 
     def __init__(
         self,
@@ -90,7 +90,8 @@ class RolloutWatch:
 
         # For detecting a *stale* status, one that Argo CD has not refreshed for too long:
         self._first_status_time: dict[str, datetime | None] = {}
-        self._refreshed_as_stale: set[str] = set()
+        self._stale_with_request: set[str] = set()
+        """The stale Applications for which nyl has requested a refresh."""
         self._argocd_interval = timedelta()
         """Argo CD's own refresh interval. It stays zero unless nyl cannot request a refresh."""
         self.possibly_idle: set[str] = set()
@@ -161,9 +162,9 @@ class RolloutWatch:
         """Return the present state, without waiting for the rollout to finish. Raises QueryFailed and NylError."""
         context = self._kubectl.context
         # `_look` requests a refresh of each stale status. Poll until Argo CD has renewed those.
-        for _ in polls(context, min(time.monotonic() + _REFRESH_SECONDS, until)):
+        for _ in polls(context, min(time.monotonic() + _STALE_WAIT_SECONDS, until)):
             rollout, snapshot = self._look()
-            if not self._refreshed_as_stale.intersection(snapshot.stale):
+            if not self._stale_with_request.intersection(snapshot.stale):
                 break
         # A container that has just crashed is *undecided*. Watch for up to a minute whether it recovers or loops.
         for _ in polls(context, min(time.monotonic() + STABLE_AFTER.total_seconds(), until)):
@@ -209,9 +210,9 @@ class RolloutWatch:
     def _find_and_refresh_stale(self, live: Mapping[str, LiveApplication]) -> set[str]:
         """Return the Applications whose status is too old, after requesting one refresh of each."""
         stale = {name for name, application in live.items() if self._is_stale(name, application)}
-        newly_stale = stale - self._refreshed_as_stale - self.possibly_idle
+        newly_stale = stale - self._stale_with_request - self.possibly_idle
         if not newly_stale or self._kubectl.refresh(newly_stale):
-            self._refreshed_as_stale |= newly_stale
+            self._stale_with_request |= newly_stale
             return stale
         # The request failed. An old status may still be normal, because Argo CD's interval can be raised or disabled.
         interval = self._kubectl.refresh_interval(self._target.argocd.namespace)
@@ -236,6 +237,7 @@ class RolloutWatch:
         return self.inspector.explain(rollout, [snapshot.live[name] for name in rollout.healthy])
 
     def _show_causes(self, rollout: Rollout) -> None:
+        """Show each Pod's problem once. Only a finding with such a problem has a `command`."""
         for finding in rollout.findings:
             line = f"{finding.obstacle.problem}. For details, run `{finding.command}`"
             if finding.command and line not in self._shown_causes:

@@ -1,4 +1,7 @@
-"""Fields."""
+"""Model the Pods, workloads and Events that nyl reads to explain why a rollout is not healthy.
+
+The `Fields` classes mirror the output of `kubectl get --output=json`. A `PodProblem` is the resulting explanation.
+"""
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
@@ -12,7 +15,8 @@ STABLE_AFTER = timedelta(minutes=1)
 """The time that a container must run after a crash to count as recovered."""
 _SHORT_RUN = timedelta(minutes=10)
 """Only a crash within this time suggests a loop. kubelet uses the same limit to reset a container's back-off."""
-_NEVER = datetime.fromtimestamp(0, UTC)
+NEVER = datetime.fromtimestamp(0, UTC)
+"""Replaces a missing time in comparisons."""
 
 
 class _Reference(Fields, frozen=True):
@@ -38,7 +42,7 @@ class _Condition(Fields, frozen=True):
     message: str = ""
 
 
-class _StateDetails(Fields, frozen=True):
+class ContainerStateDetails(Fields, frozen=True):
     """The fields of a container's `waiting`, `running` or `terminated` state. A terminated state describes one run."""
 
     reason: str = ""
@@ -49,6 +53,7 @@ class _StateDetails(Fields, frozen=True):
 
     @property
     def was_short(self) -> bool:
+        """Whether the container failed to start, or exited soon enough to suggest a crash loop."""
         if self.reason == "StartError":
             return True
         # The times of a container that was lost, as in a node's restart, are unknown.
@@ -63,12 +68,14 @@ class _StateDetails(Fields, frozen=True):
 
 
 class _ContainerState(Fields, frozen=True):
-    waiting: _StateDetails | None = None
-    running: _StateDetails | None = None
-    terminated: _StateDetails | None = None
+    waiting: ContainerStateDetails | None = None
+    running: ContainerStateDetails | None = None
+    terminated: ContainerStateDetails | None = None
 
 
-class _Container(Fields, frozen=True):
+class ContainerStatus(Fields, frozen=True):
+    """An entry of a Pod's `containerStatuses` or `initContainerStatuses`."""
+
     name: str = ""
     ready: bool = False
     restart_count: int = 0
@@ -77,6 +84,7 @@ class _Container(Fields, frozen=True):
 
     @property
     def is_being_created(self) -> bool:
+        """Whether it still waits for its own creation, or for the Pod's init containers."""
         waiting = self.state.waiting
         return waiting is not None and waiting.reason in ("ContainerCreating", "PodInitializing")
 
@@ -91,8 +99,8 @@ class _Status(Fields, frozen=True):
     observed_generation: int = 0
     update_revision: str = ""
     desired_number_scheduled: int | None = None
-    init_container_statuses: tuple[_Container, ...] = ()
-    container_statuses: tuple[_Container, ...] = ()
+    init_container_statuses: tuple[ContainerStatus, ...] = ()
+    container_statuses: tuple[ContainerStatus, ...] = ()
 
 
 class Workload(Fields, frozen=True):
@@ -116,6 +124,16 @@ class Workload(Fields, frozen=True):
     def is_owned_by(self, owner: "Workload") -> bool:
         """Return whether `owner` created or adopted it."""
         return any(each.uid == owner.metadata.uid for each in self.metadata.owner_references)
+
+    def latest_event(self, events: Sequence["WarningEvent"], *reasons: str) -> "WarningEvent | None":
+        """Return its most recent event with one of the reasons."""
+        own = [each for each in events if each.involved_object.uid == self.metadata.uid and each.reason in reasons]
+        return max(own, key=lambda event: event.last_timestamp or NEVER, default=None)
+
+    @property
+    def describe_command(self) -> str:
+        """For a Pod, the arguments with which kubectl describes it."""
+        return f"describe pod/{self.metadata.name}"
 
 
 class WarningEvent(Fields, frozen=True):
@@ -147,12 +165,3 @@ class PodProblem(Struct, frozen=True):
     HEALTHY, the lowest state, does not mean that the Pod works. Such a problem, as for an image that cannot be pulled,
     only explains the state that Argo CD reports, and never makes it worse.
     """
-
-
-def _latest_event(events: Sequence[WarningEvent], subject: Workload, *reasons: str) -> WarningEvent | None:
-    own = [each for each in events if each.involved_object.uid == subject.metadata.uid and each.reason in reasons]
-    return max(own, key=lambda event: event.last_timestamp or _NEVER, default=None)
-
-
-def _describe_command(pod: Workload) -> str:
-    return f"describe pod/{pod.metadata.name}"

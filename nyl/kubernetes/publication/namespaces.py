@@ -1,4 +1,14 @@
-"""Protect Namespaces in use."""
+"""Find the Namespaces that Argo CD may delete while other Applications still have objects in them.
+
+A *tree* is the directory of manifests and Applications that nyl publishes for a DeploymentTarget. Suppose that the
+`new` tree drops the Application `web`, which has the Namespace `shop` in the `old` one, and that `api` still uses it:
+
+| The Namespace `shop` | Result |
+| --- | --- |
+| Moves to another Application of the tree | Left to the warning about moved objects |
+| Is deleted automatically | An error from `namespace_errors` |
+| Is deleted after a manual sync or a confirmation | A warning from `namespace_warnings` |
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
@@ -9,21 +19,20 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.kubernetes.catalog.options import SYNC_OPTIONS
-from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_with
+from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_lost
 
 _NAMESPACE_DIRECTORY = "/namespace/"
-"""The directory of an Application's Namespace objects. To compare it with an object's name, prepend `/` to the name."""
+"""Part of the path of every Namespace's file, as in `platform/web/namespace/shop.yaml`."""
 OtherUsers = Callable[[str], Sequence[str]]
 """Given a namespace, describes each Application of another target that has objects in it."""
 
 
-class _UsedNamespace(Struct, frozen=True):
+class UsedNamespace(Struct, frozen=True):
     """A Namespace that Argo CD may delete although it still contains deployed objects."""
 
     error: NylError
     is_moved: bool
-    """Whether another Application of the tree takes it over. `move_warnings` reports that case."""
+    """Whether another Application of the tree takes it over."""
     is_automatic: bool
     """Whether Argo CD deletes it without a manual sync or a confirmation."""
 
@@ -38,37 +47,29 @@ def namespace_errors(
 ) -> Iterator[NylError]:
     """Yield an error for each Namespace whose removal would delete objects that stay in the cluster.
 
-    If Argo CD waits for a person before it deletes the Namespace, `removal_warnings` reports it instead. With
-    `is_confirmed`, that person is assumed to agree, as a teardown requires, so the Namespace is an error too.
+    With `is_confirmed`, a deletion that waits for a person is an error too, because a teardown requires their consent.
     """
     removes_application = not old.application_files <= new.application_files
     if not removes_application and not _removes_namespace_file(old, new):
         return
     for application in old.children:
-        for namespace in _used_namespaces(old, new, application, others):
+        for namespace in used_namespaces(old, new, application, others):
             is_deleted = namespace.is_automatic or is_confirmed
             if is_deleted and not namespace.is_moved:
                 yield namespace.error
-
-
-def is_lost(manifest: Manifest, application: TreeApplication, successor: TreeApplication | None) -> bool:
-    """Check whether Argo CD may delete an object that leaves an Application, by pruning or with the Application."""
-    if successor is None:
-        return is_deleted_with(application, manifest)
-    return successor.option(manifest, "Prune") != "false"
 
 
 def _removes_namespace_file(old: TreeFiles, new: TreeFiles) -> bool:
     return any(_NAMESPACE_DIRECTORY in path and path not in new.paths for path in old.paths)
 
 
-def _used_namespaces(
+def used_namespaces(
     old: TreeFiles, new: TreeFiles, application: TreeApplication, others: OtherUsers
-) -> Iterator[_UsedNamespace]:
+) -> Iterator[UsedNamespace]:
     """Yield the Namespaces that leave an Application, and that Argo CD may delete while they are still in use."""
     successor = new.applications.get(application.file)
     new_objects = new.contents[successor] if successor else {}
-    names_by_path = {}
+    names_by_path = {}  # An object's name is its path in the Application's directory: `namespace/shop.yaml`.
     for name, path in old.contents[application].items():
         is_namespace = f"/{name}".startswith(_NAMESPACE_DIRECTORY)
         if is_namespace and name not in new_objects:
@@ -92,14 +93,14 @@ def _used_namespaces(
             is_automatic = prunes_automatically and successor.option(namespace, "Prune") != "confirm"
         else:
             is_automatic = not old.needing_confirmation(application)
-        # `move_warnings` covers only this tree's objects, so a Namespace that another target uses is never "moved".
+        # The warning about moves covers only this tree, so a Namespace that another target uses is never "moved".
         name = names_by_path[path]
         is_moved = not users_in_other_targets and any(name in names for names in new.contents.values())
-        yield _UsedNamespace(error, is_moved, is_automatic)
+        yield UsedNamespace(error, is_moved, is_automatic)
 
 
-def _namespace_warnings(namespaces: Iterable[_UsedNamespace]) -> Iterator[Diagnostic]:
+def namespace_warnings(namespaces: Iterable[UsedNamespace]) -> Iterator[Diagnostic]:
+    """Yield a warning for each Namespace whose deletion waits for a person."""
     for namespace in namespaces:
-        if namespace.is_moved or namespace.is_automatic:
-            continue  # `move_warnings` or `namespace_errors` reports it.
-        yield replace(namespace.error.diagnostic, severity=Severity.WARNING)
+        if not namespace.is_moved and not namespace.is_automatic:
+            yield replace(namespace.error.diagnostic, severity=Severity.WARNING)
