@@ -9,7 +9,6 @@ Each Application syncs one directory of the manifests that the target publishes 
 | `catalog_application` | `prod-catalog`, the parent of the others | `_nyl/catalog` |
 
 The last directory is the *catalog*. It contains the manifests of all these Applications, including the parent's own.
-A Release's Application gets its name from `ApplicationNames`, before the call of `application`.
 """
 
 import re

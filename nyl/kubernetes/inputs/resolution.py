@@ -7,7 +7,6 @@ A Release declares an input such as `replicas: {type: integer, default: 1}`. Its
 3. The default.
 
 A target selects its Releases through ApplicationGroups ("groups"), so a Release's address is `<group>/<release>`.
-
 `resolve_inputs` resolves a whole target, which has no overrides. `resolve_release` resolves one Release.
 
 A `fromPublication` binding reads a "state file" from the branch to which the target is published. If the binding also

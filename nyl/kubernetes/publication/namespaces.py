@@ -45,10 +45,7 @@ def no_other_users(namespace: str) -> Sequence[str]:
 def namespace_errors(
     old: TreeFiles, new: TreeFiles, others: OtherUsers = no_other_users, *, is_confirmed: bool = False
 ) -> Iterator[NylError]:
-    """Yield an error for each Namespace whose removal would delete objects that stay in the cluster.
-
-    With `is_confirmed`, a deletion that waits for a person is an error too, because a teardown requires their consent.
-    """
+    """Yield the errors. With `is_confirmed`, as in a teardown, a deletion that waits for a person is an error too."""
     removes_application = not old.application_files <= new.application_files
     if not removes_application and not _removes_namespace_file(old, new):
         return

@@ -2,7 +2,6 @@
 
 A `ReleaseJob` has the settings that are known before rendering, and its `key` is their hash. Rendering then reveals
 more dependencies, such as included files and charts, so each entry also has their fingerprints.
-
 Call `load` for the valid entries, `keep` for each Release that had to be rendered, and `flush` at the end.
 """
 
