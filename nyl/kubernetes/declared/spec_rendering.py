@@ -73,7 +73,7 @@ def render_spec(document: GroupDocument, templates: Templates) -> GroupSpec | No
     if value is None:
         return None
     lines = SpecLines(template, rendered, templates)
-    subject = _error_subject(document, lines.line_of)
+    subject = _spec_subject(document, lines.line_of)
     if not isinstance(value, dict):
         raise resource_error(subject, "", "is not a mapping.", "write `spec` as a mapping of fields")
     problems = Problems()
@@ -112,7 +112,7 @@ class GroupSpecCache:
             return spec
         if (cached := entries[key]) is None:
             return None
-        return GroupSpec(cached.value, _error_subject(document, partial(self._line, document, cached.lines)))
+        return GroupSpec(cached.value, _spec_subject(document, partial(self._line, document, cached.lines)))
 
     @staticmethod
     def _line_offsets(document: GroupDocument, spec: GroupSpec) -> dict[str, int]:
@@ -163,7 +163,7 @@ def _raw_block(text: str) -> str:
     return f"{{% raw %}}{text}{{% endraw %}}"
 
 
-def _error_subject(document: GroupDocument, line_of: Callable[[str], int]) -> ValidatedResource:
+def _spec_subject(document: GroupDocument, line_of: Callable[[str], int]) -> ValidatedResource:
     """Describe the group for error messages. `line_of` maps JSON pointers in the rendered spec to lines."""
     return ValidatedResource(f"ApplicationGroup {document.name}", document.location.file, line_of, root="/spec")
 
