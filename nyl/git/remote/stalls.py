@@ -2,6 +2,9 @@
 
 Git's packet traces show when data arrives. `git fetch --progress` would not do: it is silent for a pack with few
 objects, and makes the server send kilobytes of messages.
+
+A transfer has no time limit while it receives at least 10 bytes per second over HTTP, or 64 KiB per minute over SSH.
+After a download, Git has 10 minutes to index it.
 """
 
 import math
