@@ -57,19 +57,17 @@ def move_units(
     invocation = open_invocation(workspace, Selection(environments), SourceChoice(), requires_promotion=False)
     if invocation.failures:
         raise next(iter(invocation.failures.values()))
-    old_rendered, new_rendered = (invocation.rendered[name] for name in environments)
-    old_rendered = _origin_to_check(invocation, old_rendered, new_rendered, units)
+    old, new = (invocation.rendered[name] for name in environments)
+    old = _origin_after_move(invocation, old, new, units)
     names = named_units(origin, units)
-    move = _UnitMove(
-        workspace, operation, old_store, new_store, names, old_rendered, new_rendered, require_hold=require_hold
-    )
+    move = _UnitMove(workspace, operation, old_store, new_store, names, old, new, require_hold=require_hold)
     old_operation = replace(operation, environment=origin)
     operate_on(workspace, old_store, old_operation, move.retain)
     return operate_on(workspace, old_store, old_operation, move.transfer)
 
 
-def _origin_to_check(
-    invocation: Invocation, old_rendered: RenderedEnvironment, new_rendered: RenderedEnvironment, units: Sequence[str]
+def _origin_after_move(
+    invocation: Invocation, origin: RenderedEnvironment, destination: RenderedEnvironment, units: Sequence[str]
 ) -> RenderedEnvironment:
     """Return the old environment, rendered at the commit at which it must no longer select the units.
 
@@ -78,13 +76,11 @@ def _origin_to_check(
     cannot be promoted before they have moved. So `prod` is rendered at the commit of `shared` instead. After the move,
     `prod` skips the units even at its promoted commit.
     """
-    is_old_promoted = bool(old_rendered.environment.source.promotion_path)
-    is_new_promoted = bool(new_rendered.environment.source.promotion_path)
-    if is_old_promoted and not is_new_promoted and old_rendered.rendering.units.keys() & set(units):
-        return render_environment(
-            invocation.workspace, old_rendered.environment, new_rendered.source, invocation.sources
-        )
-    return old_rendered
+    is_old_promoted = bool(origin.environment.source.promotion_path)
+    is_new_promoted = bool(destination.environment.source.promotion_path)
+    if is_old_promoted and not is_new_promoted and origin.rendering.units.keys() & set(units):
+        return render_environment(invocation.workspace, origin.environment, destination.source, invocation.sources)
+    return origin
 
 
 class _UnitMove(Struct, frozen=True):

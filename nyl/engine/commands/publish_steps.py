@@ -6,7 +6,7 @@ was rolled back locally, in a clone that is behind `main`. `remaining_steps` the
 
 1. Update the checkout (`_sync_commands`): `git pull --rebase --autostash origin main`.
 2. Allow each conflict to run again, with `nyl recover --retry`.
-3. Deploy (`final_reconciles`): `nyl reconcile -e prod --source 2848f2ce93ff --no-destroy --unit web`.
+3. Deploy (`all_reconciles`): `nyl reconcile -e prod --source 2848f2ce93ff --no-destroy --unit web`.
 
 If the histories have not diverged, only `missing_source_warnings` and `interrupted_run_warnings` apply.
 """
@@ -40,10 +40,8 @@ from nyl.state.store import StateStore
 class LocalRunImport(Struct, frozen=True):
     """An environment's diverged local runs, converted to run refs for the next run to import."""
 
-    store: StateStore
-    """The remote state."""
-    local: StateStore
-    """The clone's copy of the state."""
+    remote_store: StateStore
+    local_store: StateStore
     diverged: DivergedWork
     """The local runs before their conversion. `diverged.remote` is a snapshot of the remote state."""
     runs: Mapping[str, RunRef]
@@ -52,7 +50,7 @@ class LocalRunImport(Struct, frozen=True):
     """Run ID -> unit -> the hold that the run placed on the unit."""
     conflicts: Sequence[str]
     """The units that have both a local and a remote result."""
-    skipped: Sequence[str]
+    skipped_operations: Sequence[str]
     """The commit subjects of the local operations that recorded neither a result nor a hold."""
     source: EnvironmentSource
     """Where the environment takes its source commit from, such as a branch or a promotion."""
@@ -68,12 +66,12 @@ class LocalRunImport(Struct, frozen=True):
         return f"{deliver_fix} of any release that you rolled back (or the next step deploys it again)"
 
     @property
-    def source_reconciles(self) -> list[CommandLine]:
+    def reconciles_with_source(self) -> list[CommandLine]:
         """One reconcile for each commit that a local rollback or hotfix deployed with --source.
 
         Its --unit options select the units that last ran from that commit, so that no other unit is deployed from it.
         """
-        reconcile = command("reconcile", self.store.refs.environment)
+        reconcile = command("reconcile", self.remote_store.refs.environment)
         units_by_commit = chosen_commits(self.runs, self.diverged.remote)
         return [
             reconcile.with_options(source=commit[:12], no_destroy=True, unit=units)
@@ -81,10 +79,10 @@ class LocalRunImport(Struct, frozen=True):
         ]
 
     @property
-    def final_reconciles(self) -> list[CommandLine]:
-        """The last steps: `source_reconciles` and one for the other conflicts, or else a single plain reconcile."""
-        reconcile = command("reconcile", self.store.refs.environment)
-        with_source = self.source_reconciles
+    def all_reconciles(self) -> list[CommandLine]:
+        """The `reconciles_with_source` and one for the other conflicts, or else a single plain reconcile."""
+        reconcile = command("reconcile", self.remote_store.refs.environment)
+        with_source = self.reconciles_with_source
         if not with_source:
             return [reconcile]
         covered_units = {unit for line in with_source for unit in line.values("unit")}
@@ -105,21 +103,21 @@ def remaining_steps(
     local_state_tips = selected.diverged.work.ahead
     remote_state_tips = selected.diverged.tips.commits
     # These are the state commits that only this clone has. Their messages name the source commits of the local runs.
-    local_state_commits = commits_beyond(selected.store.access.repository, local_state_tips, remote_state_tips)
+    local_state_commits = commits_beyond(selected.remote_store.access.repository, local_state_tips, remote_state_tips)
     # A rebase would replace an unpushed commit that a later step passes to --source.
-    keeps_commit_ids = any(run_import.source_reconciles for run_import in imports.values())
+    keeps_commit_ids = any(run_import.reconciles_with_source for run_import in imports.values())
     git_commands = _sync_commands(workspace, keeps_commit_ids=keeps_commit_ids)
-    log_command = _log_command(workspace, selected.store, backup_ref)
+    log_command = _log_command(workspace, selected.remote_store, backup_ref)
     warnings: list[Diagnostic] = []
     # Advise the user to push the source commits, unless `git_commands` already do that.
     if not git_commands:
-        warnings += missing_source_warnings(workspace, selected.store, local_state_commits)
+        warnings += missing_source_warnings(workspace, selected.remote_store, local_state_commits)
     for name, run_import in imports.items():
         warnings += (_conflict_warning(name, unit, log_command) for unit in run_import.conflicts)
         if run_import.runs:
             warnings.append(_import_steps_warning(name, run_import, git_commands))
-        if run_import.skipped:
-            warnings.append(_skipped_warning(name, run_import.skipped, log_command))
+        if run_import.skipped_operations:
+            warnings.append(_skipped_warning(name, run_import.skipped_operations, log_command))
     return tuple(warnings)
 
 
@@ -229,9 +227,9 @@ def _import_steps_warning(environment: str, run_import: LocalRunImport, git_comm
         before_revert.append(command("recover", environment))
     # The retries follow the revert, so that no job can deploy the broken version in between.
     retries = [retry_command(environment, unit) for unit in run_import.conflicts]
-    after_revert = [*retries, *run_import.final_reconciles]
+    after_revert = [*retries, *run_import.all_reconciles]
     fix = _join_steps(before_revert, run_import.revert_step, after_revert)
-    if run_import.source_reconciles:
+    if run_import.reconciles_with_source:
         fix = Sentence(
             "to keep the version that you deployed with --source, ",
             fix,

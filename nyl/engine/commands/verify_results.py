@@ -1,7 +1,7 @@
 """Decide what `nyl verify` records in the state, given the drivers' results.
 
 For example, the driver of `db` reports a resized database. That result is a `ReceiptVerification`, and its `report` has
-the finding `drifted`. The command calls these functions in order:
+the `verdict` `Finding.DRIFTED`. The command uses these functions:
 
 1. `why_unverified` skips a unit that has no current receipt to compare with its resources.
 2. `unconfirmed_drift` and `with_recorded_health_checks` carry earlier findings over to a unit that was not verified.
@@ -44,6 +44,7 @@ class ReceiptVerification(Struct, frozen=True):
     document: DesiredUnit
     receipt: Receipt
     outcome: VerifyOutcome
+    """What the driver returned: `Verified`, with or without drift, or `Failed` if it could not finish."""
     at: Instant
     upstream: Mapping[str, str] = {}
     """The ID of the last run of this unit and of each dependency during the verification, by `environment/unit`.
@@ -113,13 +114,13 @@ def why_unverified(desired: DesiredUnit, observed: ObservedUnit | None, *, can_v
 
 def unconfirmed_drift(units: Sequence[UnitReport], snapshot: StateSnapshot) -> dict[str, str]:
     """Return the earlier drift's description for each unit that could not be verified, as after a failed repair."""
-    names = (report.unit for report in units if _is_deployed_without_result(report, snapshot))
+    names = (report.unit for report in units if _is_deployed_but_inconclusive(report, snapshot))
     return {name: drift for name in names if (drift := drift_of(snapshot.observed.get(name), snapshot))}
 
 
 def with_recorded_health_checks(report: UnitReport, snapshot: StateSnapshot) -> UnitReport:
     """If a unit could not be verified, add the health checks that failed last time, since they may still fail."""
-    if not _is_deployed_without_result(report, snapshot):
+    if not _is_deployed_but_inconclusive(report, snapshot):
         return report
     observation = observation_of(ObservationType.DRIFT, snapshot.observed.get(report.unit), snapshot)
     names = observation.data.get(_FAILED_CHECKS, ()) if observation else ()
@@ -142,9 +143,8 @@ def discard_outdated_results(
     reports: list[UnitReport] = []
     for report in units:
         if report.unit in outdated:
-            reports.append(
-                replace(report, verdict=Finding.UNVERIFIED, detail=why_outdated, health=None, failed_checks={})
-            )
+            unverified = replace(report, verdict=Finding.UNVERIFIED, detail=why_outdated, health=None, failed_checks={})
+            reports.append(unverified)
         else:
             reports.append(report)
     return tuple(reports), valid
@@ -233,19 +233,18 @@ def verify_headline(environment: str, units: Sequence[UnitReport]) -> str:
 def verify_summary(units: Sequence[UnitReport]) -> dict[str, object]:
     """Build the transition summary of the verified units."""
     by_name = sorted(units, key=lambda report: report.unit)
-    checked = [report for report in by_name if report.verdict is not Finding.UNVERIFIED]
-    return {"units": {report.unit: _summary_entry(report) for report in checked}}
+    attempted = [report for report in by_name if report.verdict is not Finding.UNVERIFIED]
+    return {"units": {report.unit: _summary_entry(report) for report in attempted}}
 
 
 def _is_still_valid(verification: ReceiptVerification, snapshot: StateSnapshot) -> bool:
     """Return whether the receipt is unchanged and, if attestations were reported, no dependency has run since."""
-    if not is_receipt_unchanged(
-        verification, snapshot.desired.get(verification.unit), snapshot.observed.get(verification.unit)
-    ):
+    unit = verification.unit
+    if not is_receipt_unchanged(verification, snapshot.desired.get(unit), snapshot.observed.get(unit)):
         return False
     if not verification.attestations:
         return True
-    latest_runs = upstream_runs(snapshot, verification.unit)
+    latest_runs = upstream_runs(snapshot, unit)
     return all(verification.upstream.get(address) == run for address, run in latest_runs.items())
 
 
@@ -268,7 +267,7 @@ def _without_passes(attestations: Attestations, names: Sequence[str]) -> Attesta
     return replace(attestations, results=kept)
 
 
-def _is_deployed_without_result(report: UnitReport, snapshot: StateSnapshot) -> bool:
+def _is_deployed_but_inconclusive(report: UnitReport, snapshot: StateSnapshot) -> bool:
     desired = snapshot.desired.get(report.unit)
     return report.verdict in INCONCLUSIVE_FINDINGS and desired is not None and desired.lifecycle in _DEPLOYED_LIFECYCLES
 

@@ -43,7 +43,7 @@ def unqualified_error(search: Search) -> NylError:
         if search.stages and (record_commit_fix := unrecorded_commit_fix(search.stages.workspace.worktree, source)):
             fix = Sentence(record_commit_fix, "; otherwise, ", fix)
     else:
-        newer = f" newer than that of promotion {search.record.sequence}" if search.record else ""
+        newer = f" newer than that of promotion {search.path_record.sequence}" if search.path_record else ""
         message = f"Environment {source} has no completely deployed version{newer}."
     if not request.names_version and search.states.current is None:
         message += f" {unsettled_reason(search.states)}"

@@ -97,15 +97,15 @@ class Search(Struct, frozen=True, dict=True):
     stages: Stages | None = None
 
     @property
-    def record(self) -> PromotionRecord | None:
+    def path_record(self) -> PromotionRecord | None:
         """The newest record that is stored under the path's name."""
         return self.records.get(self.path.name)
 
     @property
-    def previous(self) -> PromotionRecord | None:
-        """The last promotion. It is `record`, unless the path was renamed and has a record only under its old name."""
+    def last_promotion(self) -> PromotionRecord | None:
+        """The `path_record` or, if the path was renamed and has none yet, the record under its old name."""
         of_removed_paths = (record for name, record in self.records.items() if name not in self.declared_paths)
-        return self.record or next(iter(records_of(self.path, of_removed_paths, self.declared_paths)), None)
+        return self.path_record or next(iter(records_of(self.path, of_removed_paths, self.declared_paths)), None)
 
     @property
     def requirements(self) -> Requirements:
@@ -123,7 +123,7 @@ class Search(Struct, frozen=True, dict=True):
     def restored(self) -> PromotionRecord | None:
         """The earlier record that a rollback returns to, such as that of v1. None for any other request."""
         request = self.request
-        previous = self.previous
+        previous = self.last_promotion
         if not (request.names_version and previous and self.stages):
             return None
         if previous.rollback and request.selects(previous):
@@ -145,7 +145,7 @@ class Search(Struct, frozen=True, dict=True):
 
     def withdraws(self, restored: PromotionRecord) -> bool:
         """Return whether a rollback only withdraws undeployed promotions, because the target still runs `restored`."""
-        if restored is self.previous or self.stages is None:
+        if restored is self.last_promotion or self.stages is None:
             return restored.withdraws  # Repeating a rollback does not change whether it was a withdrawal.
         name = self.path.to_environment
         target = self.stages.log(name).states.snapshot
@@ -156,7 +156,7 @@ class Search(Struct, frozen=True, dict=True):
         applied_sequence = (deployment.applied_promotion_sequence if deployment else None) or 0
         records = self.stages.history(self.path)
         running = next((record for record in records if record.sequence <= applied_sequence), None)
-        if running is None or running == self.previous:
+        if running is None or running == self.last_promotion:
             return False  # The target has deployed no promotion, or already the newest one.
         if running.pauses or not is_applied(running, target, environment):
             return False  # The target runs a rollback or a hotfix.
@@ -168,7 +168,7 @@ class Search(Struct, frozen=True, dict=True):
 
     def is_promoted(self, version: SettledVersion) -> bool:
         """Return whether promoting a version would not change the record."""
-        return _is_recorded(self.record, self.path, version)
+        return _is_recorded(self.path_record, self.path, version)
 
     def obstacles(self, version: SettledVersion) -> tuple[str, ...]:
         """Return why a version does not qualify: it goes back, is rejected, lacks evidence or was undone."""
@@ -176,8 +176,10 @@ class Search(Struct, frozen=True, dict=True):
         source = self.path.from_environment
         is_automatic = not self.request.names_version
         # A source that deploys an older commit again must not roll the target back.
-        if is_automatic and self.previous and self.goes_back(commit, version=None):
-            return (f"it would move {self.path.to_environment} back from commit {self.previous.source_commit[:12]}",)
+        if is_automatic and self.last_promotion and self.goes_back(commit, version=None):
+            return (
+                f"it would move {self.path.to_environment} back from commit {self.last_promotion.source_commit[:12]}",
+            )
         # The rejections include the failed attestations. `missing_evidence` must ignore those, or it would repeat them.
         already_reported = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
         requirements = replace(self.requirements, ignored=already_reported)
@@ -191,8 +193,8 @@ class Search(Struct, frozen=True, dict=True):
         """Return what has rejected a record's version since it was promoted."""
         version = self.states.named(record.state.desired_commit)
         found = self.stages.rejections(self.path, Version.of(record), version, record) if self.stages else ()
-        # Leave out the rejections that a person accepted in this promotion. Also leave out unreadable
-        # environments: the target has accepted this version before, so their outage must not prevent a rollback.
+        # Leave out the rejections that a person accepted in this promotion. Also leave out unreadable environments:
+        # the target has accepted this version before, so their outage must not prevent a rollback.
         return tuple(each for each in found if not (isinstance(each, UnreadableStage) or is_overridden(each, record)))
 
     def rejections(self, version: SettledVersion) -> tuple[Rejection, ...]:
@@ -228,17 +230,17 @@ class Search(Struct, frozen=True, dict=True):
         return tuple(each for each in rejections if not is_ignored(each))
 
     def goes_back(self, commit: str, version: SettledVersion | None) -> bool:
-        """Return whether a commit is older than that of the `previous` promotion.
+        """Return whether a commit is older than that of the last promotion.
 
         Git ancestry decides if it can. Otherwise, the commit's `version` must have settled before the promoted one.
         With `version=None`, only ancestry counts.
         """
-        if self.previous is None:
+        if self.last_promotion is None:
             return False
-        is_older = self.stages.goes_back(commit, self.previous.source_commit) if self.stages else None
+        is_older = self.stages.goes_back(commit, self.last_promotion.source_commit) if self.stages else None
         if is_older is not None or version is None:
             return bool(is_older)
-        promoted = self.states.named(self.previous.state.desired_commit)
+        promoted = self.states.named(self.last_promotion.state.desired_commit)
         return promoted is not None and _settled_before(version, promoted)
 
     def undone_message(self, version: SettledVersion) -> str:
@@ -255,7 +257,7 @@ class Search(Struct, frozen=True, dict=True):
     def _candidates(self) -> Iterator[SettledVersion]:
         """Yield the versions that the request names or, if it names none, the recent ones. The newest comes first."""
         request = self.request
-        record = self.record
+        record = self.path_record
         if request.state_revision is not None:
             yield from filter(None, [self.states.named(request.state_revision)])
         elif request.revision is not None:
@@ -270,7 +272,7 @@ class Search(Struct, frozen=True, dict=True):
 
     def _recent(self) -> Iterator[SettledVersion]:
         """Yield the versions back to the one that was last promoted."""
-        previous = self.previous
+        previous = self.last_promotion
         for version in islice(self.states, SEARCHED_VERSIONS):
             yield version
             if previous is not None and previous.state.desired_commit == version.desired_commit:
@@ -279,11 +281,11 @@ class Search(Struct, frozen=True, dict=True):
 
 def is_applied(record: PromotionRecord, target: StateSnapshot, environment: Environment) -> bool:
     """Return whether a reconcile of the target has used a record, and no hotfix has replaced its source commit."""
-    stored = target.environment_record
-    if stored is None or record.sequence > (stored.applied_promotion_sequence or 0):
+    deployment = target.environment_record
+    if deployment is None or record.sequence > (deployment.applied_promotion_sequence or 0):
         return False
     # Only the path in the target's `source` supplies its commit, so a hotfix cannot replace the record of another path.
-    return record.path != environment.source.promotion_path or record.source_commit == stored.source_commit
+    return record.path != environment.source.promotion_path or record.source_commit == deployment.source_commit
 
 
 def _settled_before(version: SettledVersion, other: SettledVersion) -> bool:

@@ -139,7 +139,9 @@ def _with_pending(
     if newest is None or search.is_promoted(newest):
         return status
     # After a rollback, a newer commit may still contain the change that was rolled back, so never call it ready.
-    if search.previous and search.previous.pauses:  # the last promotion was a rollback of a deployed version
+    if (
+        search.last_promotion and search.last_promotion.pauses
+    ):  # the last promotion was a rollback of a deployed version
         waits_for = (*search.obstacles(newest), "`nyl promote` requires --revision and --reason after a rollback")
         return replace(status, waiting=_pending(newest, waits_for))
     if is_paused:  # the environment is paused by another rollback, such as one with --source
