@@ -58,9 +58,8 @@ def command(
     A command that changes the state is a repair: after `nyl resume`, the unit's next execution requires approval with a
     change digest. The tool's output goes to stdout, and nyl's messages go to stderr.
     """
-    from nyl.cli.shared.inert_output import inert_output
+    from nyl.cli.shared.inert_output import ToolOutput, inert_output
     from nyl.cli.shared.invocation import View, run_leased
-    from nyl.cli.shared.output import ToolOutput
     from nyl.core.streams import print_utf8, write_err
     from nyl.core.system import surroundings
     from nyl.engine.commands.exec import OPERATION, ExecRequest, exec_unit_tool
