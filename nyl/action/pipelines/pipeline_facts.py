@@ -17,7 +17,8 @@ from nyl.core.diagnostics import NylError
 from nyl.core.streams import write_out
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.discovery.unplanned_roots import ChangedFiles, unplanned_root_warnings
+from nyl.engine.discovery.changed_files import ChangedFiles
+from nyl.engine.discovery.unplanned_roots import unplanned_root_warnings
 from nyl.engine.model.requests import PlanRequest, Selection, SourceChoice
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.planning.affected_units import changes_setup

@@ -49,8 +49,8 @@ def command(
         raise click.UsageError("--source-ref requires --against source.")
     from nyl.cli.shared.invocation import View, run_leased
     from nyl.cli.shared.output import Form
-    from nyl.engine.trees.commands import DIFF, diff_tree
     from nyl.engine.trees.requests import Against, DiffTreeRequest
+    from nyl.engine.trees.tree_diffs import DIFF, diff_tree
     from nyl.report.report_files import TargetForm
     from nyl.report.trees import difference_text, statistics_text
 

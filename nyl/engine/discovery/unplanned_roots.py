@@ -12,7 +12,6 @@ import posixpath
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
 from pathlib import PurePosixPath
 
 from msgspec import Struct
@@ -22,12 +21,10 @@ from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Sever
 from nyl.core.manual import STACK_FILES
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
+from nyl.engine.discovery.changed_files import ChangedFiles
 from nyl.engine.discovery.missing_units import is_in_other_project, undeclared_directories
-from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.derived.sources import AnalyzedSources
-from nyl.engine.prepare.inputs import InputReader
-from nyl.engine.prepare.selected_inputs import select_inputs
-from nyl.engine.prepare.units import CheckedUnit, inputs_of, is_terraform, source_analysis
+from nyl.engine.prepare.units import is_terraform, source_analysis
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.enabled_edits import enabled_value, enabling_edit, intended_environments
 from nyl.project.loading.discovery import Project
@@ -35,16 +32,12 @@ from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import RenderedUnit, UnitDocument
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import SUFFIXES
 from nyl.units.terraform.analysis.terragrunt.directories import STACK_FILE, StackUnit, missing_stack_units, stack_units
 
-_CONFIGURATION = (*SUFFIXES, "terragrunt.hcl")
 _MAX_LISTED = 3
-_Files = Mapping[str, str]
-"""Path -> blob ID."""
 
 
-class _UnitInEnvironment(Struct, frozen=True):
+class _Instance(Struct, frozen=True):
     """A unit as it renders in one environment, whether or not it is enabled there."""
 
     document: UnitDocument
@@ -60,66 +53,6 @@ class _UnitInEnvironment(Struct, frozen=True):
     def is_enabled(self) -> bool:
         """Whether the environment selects the unit and its spec enables it, so that plans include it."""
         return self.is_selected and self.unit.enabled
-
-
-class ChangedFiles:
-    """Compares files at a pull request's commit with those at its base."""
-
-    def __init__(self, workspace: Workspace, base: str, commit: str) -> None:
-        self.workspace = workspace
-        self.base = base
-        self.commit = commit
-        self._reader = InputReader(workspace.cache, {workspace.repository: workspace.objects})
-
-    def has_directory(self, directory: str) -> bool:
-        """Return whether the pull request's commit has a directory."""
-        return self.workspace.objects.resolve(f"{self.commit}:{directory}", "") is not None
-
-    @cached_property
-    def deleted_modules(self) -> set[str]:
-        """The directories that have lost all their configuration files. A lock file or a README may remain."""
-        return self._module_directories(self.base) - self._module_directories(self.commit)
-
-    def in_directory(self, directory: str) -> set[str]:
-        """Return a directory's changed files, without its subdirectories, which may be other roots."""
-        return _differing(self._directory_files(directory, self.base), self._directory_files(directory, self.commit))
-
-    def named(self, name: str) -> set[str]:
-        """Return the added, edited and deleted files that have a name, in any directory."""
-        return _differing(self._named_files(name, self.base), self._named_files(name, self.commit))
-
-    def of_unit(self, unit: RenderedUnit) -> set[str]:
-        """Return a unit's changed input files. Raises NylError if the pull request lacks some of its inputs."""
-        after = self._input_files(unit, self.commit)
-        try:
-            before = self._input_files(unit, self.base)
-        except NylError:
-            # The base lacks some of the inputs, so compare only the paths that the unit reads now.
-            listing = self.workspace.listing(self.base)
-            before = {path: listing[path].oid for path in after if path in listing}
-        return _differing(before, after)
-
-    def _module_directories(self, commit: str) -> set[str]:
-        return {posixpath.dirname(path) for path in self.workspace.listing(commit) if path.endswith(_CONFIGURATION)}
-
-    def _directory_files(self, directory: str, commit: str) -> _Files:
-        entries = self.workspace.listing(commit).under(directory)
-        return {path: entry.oid for path, entry in entries if posixpath.dirname(path) == directory}
-
-    def _named_files(self, name: str, commit: str) -> _Files:
-        entries = self.workspace.listing(commit).ending_with([name])
-        return {path: entry.oid for path, entry in entries if posixpath.basename(path) == name}
-
-    def _input_files(self, unit: RenderedUnit, commit: str) -> _Files:
-        """Return the files that a unit would read if all of its sources were at one commit."""
-        driver = self.workspace.driver_of(unit)
-        inputs = inputs_of(unit, driver)
-        # MAIN identifies the source commit, and any other source has the JSON Pointer of its field.
-        source_ids = (MAIN, *(source.pointer for source in inputs.sources))
-        contents = dict.fromkeys(source_ids, self.workspace.content(commit))
-        checked = CheckedUnit(unit, driver, references=(), needs=frozenset(), foreign=frozenset())
-        selection = select_inputs(checked, inputs, contents, self._reader.tree)
-        return {file.path: file.oid for source, file in selection.files if (source, file.path) not in selection.unused}
 
 
 def unplanned_root_warnings(changes: ChangedFiles, planned_environments: Collection[str]) -> Iterator[Diagnostic]:
@@ -188,14 +121,16 @@ def _moved_or_failing_units(changes: ChangedFiles, deleted: Collection[str]) -> 
     return units
 
 
-def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[_UnitInEnvironment]:
+def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[_Instance]:
     """Yield each unit that deploys a directory, once per environment, even if it is disabled or not selected.
 
     A unit is yielded for the environments that select it, or for all if none does. It is skipped if its directory is
     in a pinned revision, and not in the commit itself.
     """
     sources = AnalyzedSources.at(workspace, project, commit)
-    enabled_units = {name: _valid_units(project, environment) for name, environment in project.environments.items()}
+    enabled_by_environment = {
+        name: _enabled_units(project, environment) for name, environment in project.environments.items()
+    }
     for document in project.units:
         driver = workspace.kinds.driver(document.api_version, document.kind)
         kind = workspace.kinds.find(document.api_version, document.kind)
@@ -203,8 +138,8 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
             continue
         selecting = [each for each in project.environments.values() if each.selects(document.labels)]
         for environment in selecting or project.environments.values():
-            unit = enabled_units[environment.name].get(document.name) if selecting else None
-            # `enabled_units` lacks the disabled and unselected units, so those are rendered separately.
+            unit = enabled_by_environment[environment.name].get(document.name) if selecting else None
+            # A disabled or unselected unit is not rendered yet.
             if unit is None and (spec := project.spec_of(document, environment)):
                 unit = rendered_unit(document, spec, kind)
             if unit is None:
@@ -212,30 +147,28 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
             analysis = source_analysis(unit, driver)
             directory = sources.directory(unit)
             if analysis is not None and analysis.source.revision is None and directory is not None:
-                yield _UnitInEnvironment(document, environment, unit, directory)
+                yield _Instance(document, environment, unit, directory)
 
 
 def _disabled_root_warnings(
     project: Project,
-    instances: Sequence[_UnitInEnvironment],
+    instances: Sequence[_Instance],
     changes: ChangedFiles,
     planned_environments: Collection[str],
 ) -> Iterator[Diagnostic]:
     """Yield a warning for each disabled unit whose root still exists and has changes that no plan covers."""
-    by_directory = defaultdict[str, list[_UnitInEnvironment]](list)
+    by_directory = defaultdict[str, list[_Instance]](list)
     for instance in instances:
         by_directory[instance.directory].append(instance)
     for directory in filter(changes.has_directory, sorted(by_directory.keys() - changes.deleted_modules)):
-        by_declaration = defaultdict[Location, list[_UnitInEnvironment]](list)
+        by_declaration = defaultdict[Location, list[_Instance]](list)
         for instance in _with_unplanned_changes(by_directory[directory], changes):
             by_declaration[instance.document.location].append(instance)
         for unit_instances in by_declaration.values():
             yield from _disabled_unit_warnings(project, unit_instances, planned_environments)
 
 
-def _with_unplanned_changes(
-    instances: Sequence[_UnitInEnvironment], changes: ChangedFiles
-) -> Iterator[_UnitInEnvironment]:
+def _with_unplanned_changes(instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[_Instance]:
     """Yield the disabled units of one directory that have a changed file which its enabled units do not read.
 
     If `dev` plans a shared root, only a file such as `prod.tfvars` shows that the root is meant for `prod` too.
@@ -257,7 +190,7 @@ def _with_unplanned_changes(
 
 
 def _disabled_unit_warnings(
-    project: Project, group: Sequence[_UnitInEnvironment], planned_environments: Collection[str]
+    project: Project, group: Sequence[_Instance], planned_environments: Collection[str]
 ) -> Iterator[Diagnostic]:
     """Yield at most one warning for `group`, which is one unit and directory in the environments that disable it."""
     first = group[0]
@@ -277,7 +210,7 @@ def _disabled_unit_warnings(
         edits.append(enabling_edit(enabled_text, environments))
     cause = f"unit {document.name} is not enabled in {enumerated(environments)}"
     fix = f"to plan it, check the unit's settings in `{document.location.file}`, then {' and '.join(edits)}"
-    yield _warning(first.directory, cause, fix, document.location)
+    yield _unplanned_root_warning(first.directory, cause, fix, document.location)
 
 
 def _has_separate_plan(project: Project, environment: str, planned_environments: Collection[str]) -> bool:
@@ -287,7 +220,7 @@ def _has_separate_plan(project: Project, environment: str, planned_environments:
 
 
 def _undeclared_root_warnings(
-    project: Project, instances: Sequence[_UnitInEnvironment], changes: ChangedFiles
+    project: Project, instances: Sequence[_Instance], changes: ChangedFiles
 ) -> Iterator[Diagnostic]:
     """Yield a warning for each changed root that has no unit at all."""
     units = [instance.unit for instance in instances]
@@ -301,12 +234,10 @@ def _undeclared_warning(directory: str, location: Location, *, can_discover: boo
     fix: str = "to plan it, declare a unit for the directory"
     if can_discover:
         fix = Sentence("to plan it, run ", command("discover", write=True))
-    return _warning(directory, "it has no unit", fix, location)
+    return _unplanned_root_warning(directory, "it has no unit", fix, location)
 
 
-def _stack_warnings(
-    project: Project, instances: Sequence[_UnitInEnvironment], changes: ChangedFiles
-) -> Iterator[Diagnostic]:
+def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[Diagnostic]:
     """Yield a warning for each changed stack file that has a block which no unit generates."""
     changed = _changed_stack_files(project, changes)
     if not changed:
@@ -321,9 +252,7 @@ def _stack_warnings(
             yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING, location=Location(path))
 
 
-def _generating_directories(
-    instances: Sequence[_UnitInEnvironment], stack_file: str, changes: ChangedFiles
-) -> Iterator[str]:
+def _generating_directories(instances: Sequence[_Instance], stack_file: str, changes: ChangedFiles) -> Iterator[str]:
     """Yield the directories of the enabled units that have a `spec.prepare`, and the stack file as a changed input."""
     for each in instances:
         if not each.is_enabled or "prepare" not in each.unit.spec:
@@ -340,12 +269,14 @@ def _removed_block_directories(changes: ChangedFiles) -> set[str]:
     workspace = changes.workspace
     project = workspace.project_at(changes.commit)
     changed = _changed_stack_files(project, changes)
-    after = [PurePosixPath(block.directory) for block in _stack_blocks(project, workspace, changes.commit)]
+    new_directories = [PurePosixPath(block.directory) for block in _stack_blocks(project, workspace, changes.commit)]
     removed = set()
     for block in _stack_blocks(project, workspace, changes.base):
-        before = PurePosixPath(block.directory)
+        old_directory = PurePosixPath(block.directory)
         # For a block such as a remote stack, nyl knows only a parent of the directory, so nested paths match too.
-        may_remain = any(each.is_relative_to(before) or before.is_relative_to(each) for each in after)
+        may_remain = any(
+            each.is_relative_to(old_directory) or old_directory.is_relative_to(each) for each in new_directories
+        )
         if changed.intersection(block.stack_files) and not may_remain:
             removed.add(block.directory)
     return removed
@@ -365,7 +296,7 @@ def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
     if not changed:
         return changed
     for environment in project.environments.values():
-        for unit in _valid_units(project, environment).values():
+        for unit in _enabled_units(project, environment).values():
             # A Terraform unit deploys at most one of the file's blocks.
             if is_terraform(unit):
                 continue
@@ -374,19 +305,15 @@ def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
     return changed
 
 
-def _warning(directory: str, cause: str, fix: str, location: Location) -> Diagnostic:
+def _unplanned_root_warning(directory: str, cause: str, fix: str, location: Location) -> Diagnostic:
     message = f"This pull request changes `{directory or '.'}`, but nyl does not plan it, because {cause}."
     return Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING, location=location)
 
 
-def _valid_units(project: Project, environment: Environment) -> Mapping[str, RenderedUnit]:
+def _enabled_units(project: Project, environment: Environment) -> Mapping[str, RenderedUnit]:
     """Return an environment's enabled units, without those that fail to render."""
     return project.render_adding(environment, Problems()).units
 
 
 def _tree_at(workspace: Workspace, commit: str) -> SourceTree:
     return workspace.content(commit).source_tree(workspace.objects, workspace.cache)
-
-
-def _differing(before: _Files, after: _Files) -> set[str]:
-    return {path for path, _ in before.items() ^ after.items()}

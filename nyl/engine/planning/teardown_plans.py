@@ -25,7 +25,8 @@ from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.model.selectors import units_by_environment
-from nyl.engine.planning.driver_plans import collect_driver_plans, plannable_teardowns
+from nyl.engine.planning.driver_plans import collect_driver_plans
+from nyl.engine.planning.plannables import plannable_teardowns
 from nyl.engine.prepare.environment_lookup import selected_environments
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits

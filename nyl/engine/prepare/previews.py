@@ -1,43 +1,20 @@
-"""Check that previews stay apart from each other and from the declared environments.
+"""Check a preview's name and record, and read the states whose resources it must not take.
 
-`nyl preview up` creates a preview, such as `pr-7`, from an EnvironmentTemplate. `check_name` checks that no environment
-has that name. `template_problems` checks that the preview shares no resources, which its removal would destroy.
-
-A preview's branch is unreviewed and may edit or delete any Environment, and so hide the owner of a resource. The checks
-therefore also use the default branch's declarations and the states on the remote; see `hidden_states`.
-
-The preview commands also use `describe_preview` for their reports, and `changed_error` for a concurrent change.
+Before `nyl preview up` creates `pr-7`, `check_name` checks that no environment has that name. A preview's branch is
+unreviewed and may edit or delete any Environment, and so hide the owner of a name or resource. `check_name` and
+`hidden_states` therefore read the default branch's declarations and the states on the remote too.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
-
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.structs import replace
-from nyl.core.text import is_name, suggest
+from nyl.core.diagnostics import NylError
+from nyl.core.text import is_name
 from nyl.engine.model.activity import PreviewReport
-from nyl.engine.prepare.declared_claims import claim_problems, declared_claimants
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.states import ReadState, States
-from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.prepare.validation import ProjectCheck
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.attempts import teardown_inputs
-from nyl.engine.rules.previews import selects_by_environment
 from nyl.project.loading.discovery import Project
-from nyl.project.loading.environments import build_preview
-from nyl.project.resources import Environment, EnvironmentTemplate
+from nyl.project.resources import Environment
 from nyl.state.model.snapshot import StateSnapshot
-
-if TYPE_CHECKING:
-    from nyl.units.source_tree import SourceTree
-
-_SAMPLES = ("sample-1", "sample-2")
-_CLAIM_OR_DESELECT = (
-    "name its resources with `{{ environment.metadata.name }}` and list them in `spec.claims`; if they are shared, "
-    "leave the unit out of the template's `unitSelector`"
-)
 
 
 def describe_preview(snapshot: StateSnapshot) -> PreviewReport:
@@ -128,154 +105,12 @@ def hidden_states(states: States) -> dict[str, ReadState | NylError]:
     return found
 
 
-def template_problems(
-    workspace: Workspace,
-    project: Project,
-    template: EnvironmentTemplate,
-    tree: Callable[[], "SourceTree"],
-    name: str | None = None,
-    check_inputs: Callable[[Environment, Iterable[CheckedUnit]], Iterable[Diagnostic]] = lambda *_: (),
-) -> tuple[Diagnostic, ...]:
-    """Render two sample previews of a template, and check that they are valid and share no resources.
-
-    For the template `web`, `nyl validate` renders `web-sample-1` and `web-sample-2`, and passes `check_inputs` to check
-    the input files of the first. `nyl preview up` passes the real preview's `name`, such as `pr-7`, and so renders
-    `pr-7` and `web-sample-1`. `tree` returns the files of `project`.
-    """
-    first_name, second_name = _names_to_render(template, name)
-    if target_problem := _target_problem(workspace, project, template, first_name):
-        return _about(template, [target_problem])
-
-    first = sample_preview(template, first_name)
-    second = sample_preview(template, second_name)
-    project = project.with_previews({first.name: first, second.name: second})
-    check = ProjectCheck(project, project.folder, workspace.driver_of, tree)
-    if unit_problems := check.problems(first) or check.problems(second):
-        return _about(template, unit_problems)
-
-    claim_conflicts = _claim_conflicts(workspace, project, tree, [first, second])
-    units = check.units[first_name].values()
-    unclaimed = [unit for unit in units if _lacks_claims(unit)]
-    if template.requires_claims:
-        teardown_problems = [_missing_claims_error(unit) for unit in unclaimed]
-    else:
-        # Many correct scripts also run in a declared environment, so only `nyl preview up` warns about such a script.
-        also_deployed_in = _declared_environment_by_unit(project) if name else {}
-        teardown_problems = list(_sharing_warnings(unclaimed, check.units[second_name], also_deployed_in))
-    input_problems = check_inputs(first, units)
-    return _about(template, [*input_problems, *claim_conflicts, *teardown_problems])
-
-
-def sample_names(template: EnvironmentTemplate) -> list[str]:
-    """Return two names for previews that are only rendered. They stay within the limit of 63 characters."""
-    return [f"{template.name[:50].rstrip('-')}-{suffix}" for suffix in _SAMPLES]
-
-
-def sample_preview(template: EnvironmentTemplate, name: str) -> Environment:
-    """Return a preview that is only rendered."""
-    return replace(build_preview(name, template.labels, template.spec, template.location), template=template.name)
-
-
-def _names_to_render(template: EnvironmentTemplate, real_name: str | None) -> tuple[str, str]:
-    first, second = sample_names(template)
-    if real_name and real_name != first:
-        return real_name, first
-    return first, second
-
-
-def _declared_environment_by_unit(project: Project) -> dict[str, str]:
-    return {unit.name: each.name for each in project.declared.values() for unit in project.selected(each)}
-
-
-def _claim_conflicts(
-    workspace: Workspace, project: Project, tree: Callable[[], "SourceTree"], samples: list[Environment]
-) -> Iterable[Diagnostic]:
-    """Return an error for each unit of the samples that claims the same resource as another unit."""
-    declared_units = declared_claimants(project, project.folder, tree, workspace.driver_of)
-    sample_units = declared_claimants(project, project.folder, tree, workspace.driver_of, samples)
-    conflicts = claim_problems((*declared_units, *sample_units), [sample.name for sample in samples])
-    # Both samples can have the same conflict with a declared environment, so report only each unit's first conflict.
-    # A dict keeps the last value of a key, so it is filled in reverse.
-    first_by_unit = {conflict.unit: conflict for conflict in reversed(conflicts)}
-    return reversed(first_by_unit.values())
-
-
-def _target_problem(
-    workspace: Workspace, project: Project, template: EnvironmentTemplate, name: str
-) -> Diagnostic | None:
-    """Check that the DeploymentTarget in the template's `spec.target` exists, and that no target is called `name`.
-
-    Each preview publishes its manifests through a copy of that target, and the copy has the preview's name.
-    """
-    target = template.spec.get("target")
-    if target is None:
-        return None
-    without_previews = project.with_previews({})
-    declared = without_previews.kubernetes.target_names()
-    if target not in declared:
-        message = f"`spec.target` refers to unknown DeploymentTarget {target}."
-        fix = suggest(target, declared, "DeploymentTarget")
-        return Diagnostic(Code.TARGET_UNKNOWN, message, fix, location=template.location)
-    is_real_preview = name not in sample_names(template)
-    on_default_branch = _default_branch_projects(workspace) if is_real_preview else ()
-    if name in declared or any(name in each.kubernetes.target_names() for each in on_default_branch):
-        return Diagnostic(
-            Code.PREVIEW_INVALID, f"The name {name} belongs to a DeploymentTarget.", "choose another name"
-        )
-    return None
-
-
-def _about(template: EnvironmentTemplate, problems: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
-    prefix = f"EnvironmentTemplate {template.name}: "
-    return tuple(replace(problem, message=f"{prefix}{problem.message}", environment=None) for problem in problems)
-
-
-def _lacks_claims(unit: CheckedUnit) -> bool:
-    spec = unit.rendered.spec
-    return unit.is_script and "teardown" in spec and "claims" not in spec
-
-
-def _missing_claims_error(unit: CheckedUnit) -> Diagnostic:
-    message = f"Command {unit.name} has a teardown but no `claims`, and the template sets `requireClaims`."
-    return Diagnostic(
-        Code.PREVIEW_INVALID, message, _CLAIM_OR_DESELECT, Severity.ERROR, None, unit.name, unit.rendered.location
-    )
-
-
-def _sharing_warnings(
-    unclaimed: Iterable[CheckedUnit], second_sample: Mapping[str, CheckedUnit], also_deployed_in: Mapping[str, str]
-) -> Iterator[Diagnostic]:
-    """Warn about each Command without claims whose teardown may destroy resources that others still use.
-
-    That is possible if its teardown is the same in both samples, and does not choose its resources by NYL_ENVIRONMENT.
-    `also_deployed_in` maps a unit's name to a declared environment that has the unit too.
-    """
-    for unit in unclaimed:
-        if unit.name not in second_sample:
-            continue
-        spec = unit.rendered.spec
-        second_spec = second_sample[unit.name].rendered.spec
-        if spec["teardown"] != second_spec.get("teardown") or selects_by_environment(spec, second_spec):
-            continue
-        if unit.name in also_deployed_in:
-            # Different `values` or `env` prove nothing here, because the teardown may ignore them.
-            yield _sharing_warning(unit, f"removing a preview deletes the resources of {also_deployed_in[unit.name]}")
-        elif teardown_inputs(spec) == teardown_inputs(second_spec):
-            yield _sharing_warning(unit, "each preview deletes only its own resources")
-
-
-def _sharing_warning(unit: CheckedUnit, question: str) -> Diagnostic:
-    message = f"Command {unit.name} has the same teardown in every preview, so nyl cannot tell whether {question}."
-    fix = f"{_CLAIM_OR_DESELECT}; then set `spec.requireClaims: true` on the template"
-    return Diagnostic(Code.PREVIEW_SHARED, message, fix, Severity.WARNING, None, unit.name, unit.rendered.location)
-
-
 def _default_branch_environments(workspace: Workspace) -> tuple[Environment, ...]:
     """Return the Environments of the default branch. Raises NYL-REMOTE-UNAVAILABLE."""
-    return tuple(each for project in _default_branch_projects(workspace) for each in project.declared.values())
+    return tuple(each for project in default_branch_projects(workspace) for each in project.declared.values())
 
 
-def _default_branch_projects(workspace: Workspace) -> list[Project]:
+def default_branch_projects(workspace: Workspace) -> list[Project]:
     """Return the project at the default branch's tip, without previews. The list is empty if there is no tip."""
     remote = SourceRemote(workspace)
     return [workspace.partial_project_at(tip).with_previews({}) for tip in remote.tips(remote.default_pattern).values()]

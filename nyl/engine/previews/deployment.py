@@ -30,7 +30,8 @@ from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Resu
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.environment_lookup import preview_environment
 from nyl.engine.prepare.invocation import open_invocation
-from nyl.engine.prepare.previews import changed_error, check_name, describe_preview, template_problems
+from nyl.engine.prepare.preview_templates import template_problems
+from nyl.engine.prepare.previews import changed_error, check_name, describe_preview
 from nyl.engine.prepare.runners import runner_name
 from nyl.engine.prepare.sources import head_commit
 from nyl.engine.prepare.states import States

@@ -25,9 +25,9 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.promotion.evidence import EvidenceLog, PastPromotion, summarized_attestation
 from nyl.engine.promotion.states import SettledVersion, SettledVersions, declared_attestations, scope_label
+from nyl.engine.rules.standing_failures import CommitResult, open_results, standing_failure
 from nyl.engine.rules.versions import (
     Change,
-    CommitResult,
     FailedAttestation,
     Rejection,
     RolledBack,
@@ -37,11 +37,9 @@ from nyl.engine.rules.versions import (
     goes_back,
     is_overridden,
     is_record_of,
-    open_results,
     records_of,
     rejecting_rollback,
     reverts,
-    standing_failure,
     summarize_rollbacks,
 )
 from nyl.git.deepening import fetch_commit

@@ -30,13 +30,13 @@ from nyl.engine.prepare.sources import as_squashed
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.resolution.forks import Forks
-from nyl.engine.rules.ancestry import kept_warning
 from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, policy_of, spared_since
 from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_tombstone, mark_retained
 from nyl.engine.rules.lineage import Lineage
+from nyl.engine.rules.spared_units import kept_warning
 from nyl.git.history import is_known_ancestor
 from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy

@@ -1,16 +1,13 @@
-"""Keep a run from acting on a source commit that is behind its branch, or behind the deployed commit.
+"""Keep a run from acting on a source commit whose changes its branch has since undone.
 
-Behind the branch: if one commit removes `cache` and the *tip*, the branch's newest commit, restores it, a late job for
-the first commit must not tear `cache` down. `reverted_changes` finds the files and fields that the tip has reverted,
-`undone_work` lists the work that the tip undoes, and `superseded_error` then stops the run.
+Suppose that one commit removes `cache`, and the *tip*, the branch's newest commit, restores it. A late job for the
+first commit must not tear `cache` down:
 
-Behind the deployed commit: a person may deploy an older commit on purpose. If a hotfix branched off before `cache` was
-added, it lacks `cache` but never removed it. `keeps_unit` then *spares* the unit: it is retained instead of torn down,
-until `removes_spared_unit` finds a commit that does remove it.
+1. `reverted_changes` finds the files and fields of each unit that the tip has reverted.
+2. `undone_work` lists the work that the tip undoes, and `superseded_error` then stops the run.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
-from enum import Enum, auto
+from collections.abc import Iterator, Mapping, Sequence, Set
 from typing import Any
 
 from msgspec import Struct
@@ -19,25 +16,13 @@ from nyl.core.canonical import canonical_json
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.pointers import field_path, join
-from nyl.core.sentences import Phrase, Sentence, command
+from nyl.core.sentences import Phrase, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.rules.next_steps import invalid_tip_step, newer_commit_step
 
 _ABSENT = object()
-
-
-class Relation(Enum):
-    """How a source commit relates to the recorded commit, from which a unit was deployed."""
-
-    CONTAINS = auto()
-    """The source commit is the recorded one, or a descendant of it."""
-    OLDER = auto()
-    """The source commit is an ancestor of the recorded one, as in a rollback."""
-    DIVERGED = auto()
-    UNKNOWN = auto()
-    """The recorded commit or its history is unavailable."""
 
 
 class UnitVersion(Struct, frozen=True):
@@ -82,31 +67,6 @@ class TipUnits(Struct, frozen=True):
     """The removed units whose newest declaration has `deletionPolicy: Retain`."""
 
 
-def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward_only: bool) -> bool:
-    """Return whether a deployed unit that the source commit lacks is spared instead of torn down.
-
-    `is_changed` returns whether the source commit's own branch, such as a hotfix, has removed the unit.
-    """
-    if relation is Relation.CONTAINS:
-        return False
-    # Deploying an ancestor is a deliberate rollback, which spares only units with `forwardOnly`, such as migrations.
-    if relation is Relation.OLDER:
-        return is_forward_only
-    # A hotfix must not undo the changes that it merely lacks. An unknown history is treated the same way.
-    return not is_changed()
-
-
-def removes_spared_unit(relation: Relation, is_changed: Callable[[], bool]) -> bool:
-    """Return whether a later source commit removes a spared unit, and does not merely lack it too.
-
-    `relation` compares that commit with the last deployed commit that declared the unit. `is_changed` returns whether
-    the source commit's own branch has removed the unit. After a rollback, or with an unknown history, the unit stays.
-    """
-    if relation is Relation.DIVERGED:
-        return is_changed()
-    return relation is Relation.CONTAINS
-
-
 def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
     """Describe the work that the tip undoes, in phrases such as "declares cache again".
 
@@ -128,14 +88,6 @@ def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
         elif name in tip.retained:
             undone.append(f"retains {name}")
     return undone + [f"renames {new} back to {old}" for old, new in work.renames.items() if old in tip.kinds]
-
-
-def has_own_change(version: UnitVersion, bases: Sequence[UnitVersion]) -> bool:
-    """Return whether a branch has edited a unit: its spec or one of its files differs from every merge base."""
-    if all(version.spec != base.spec for base in bases):
-        return True
-    keys = {key for each in (version, *bases) for key in each.files}
-    return any(all(version.files.get(key) != base.files.get(key) for base in bases) for key in keys)
 
 
 def missing_changes(before: UnitVersion, after: UnitVersion, other: UnitVersion) -> tuple[str, ...]:
@@ -194,28 +146,12 @@ def tip_warning(environment: str, message: str, unit: str | None = None) -> Diag
 
 def with_invalid_tip_fix(environment: str, diagnostics: Sequence[Diagnostic]) -> Sequence[Diagnostic]:
     """If one `tip_warning` reports an invalid tip, make all of them advise correcting the tip."""
-    warnings = [each for each in diagnostics if each.code is Code.SOURCE_SUPERSEDED]
-    is_tip_invalid = any(each.unit is None for each in warnings)
+    tip_warnings = [each for each in diagnostics if each.code is Code.SOURCE_SUPERSEDED]
+    is_tip_invalid = any(each.unit is None for each in tip_warnings)
     if not is_tip_invalid:
         return diagnostics
     fix = invalid_tip_step(environment)
-    return [replace(each, fix=fix) if each in warnings else each for each in diagnostics]
-
-
-def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Diagnostic:
-    """Build the warning for a spared unit."""
-    return Diagnostic(
-        Code.TEARDOWN_SKIPPED,
-        f"unit {unit} of {environment} is retained instead of torn down: it was deployed from commit {recorded[:12]}, "
-        f"and source commit {source[:12]} lacks it but did not remove it",
-        Sentence(
-            "to use the unit again, deploy a commit that declares it; to delete its resources, run ",
-            command("teardown", environment, unit=unit),
-        ),
-        Severity.WARNING,
-        environment,
-        unit,
-    )
+    return [replace(each, fix=fix) if each in tip_warnings else each for each in diagnostics]
 
 
 def _missing_fields(before: object, after: object, other: object, pointer: str) -> Iterator[str]:

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from nyl.core.clock import Instant
+from nyl.engine.rules.standing_failures import CommitResult, standing_failure
 from nyl.engine.rules.versions import (
-    CommitResult,
     FailedAttestation,
     RolledBack,
     UnreadableStage,
@@ -20,7 +20,6 @@ from nyl.engine.rules.versions import (
     rejecting_rollback,
     reverts,
     soak_periods,
-    standing_failure,
     summarize_rollbacks,
 )
 from nyl.state.model.attestations import Attestation, AttestationResult

@@ -7,16 +7,13 @@ import pytest
 from nyl.engine.rules.ancestry import (
     Execution,
     PendingWork,
-    Relation,
     TipUnits,
     UnitVersion,
-    has_own_change,
-    keeps_unit,
     missing_changes,
-    removes_spared_unit,
     reverted_changes,
     undone_work,
 )
+from nyl.engine.rules.spared_units import Relation, has_own_change, keeps_unit, removes_spared_unit
 
 KIND, OTHER = ("v1", "Command"), ("v1", "OpenTofu")
 

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
+from nyl.engine.rules.standing_failures import CommitResult, standing_failure
 from nyl.engine.rules.versions import (
-    CommitResult,
     FailedAttestation,
     RolledBack,
     UnreadableStage,
@@ -16,7 +16,6 @@ from nyl.engine.rules.versions import (
     records_of,
     rejecting_rollback,
     reverts,
-    standing_failure,
     summarize_rollbacks,
 )
 from nyl.state.model.attestations import Attestation, AttestationResult

@@ -1,0 +1,131 @@
+"""Decide whether a failed test still applies to a commit, so that it must not be promoted.
+
+If commit B fails a test in staging, `standing_failure` rejects B, and its descendants until one of them passes. Each
+promotion stores the result of `open_results`, so that the next one does not have to read the whole history.
+"""
+
+from collections.abc import Callable, Iterable
+from itertools import islice
+
+from msgspec import Struct
+
+from nyl.engine.rules.versions import Contains
+from nyl.state.model.attestations import Attestation, AttestationResult
+
+_COMPARED_FAILURES = 20
+"""The number of failed commits to compare with a commit that has no result. Each comparison may fetch history."""
+
+Differ = Callable[["CommitResult", "CommitResult"], bool]
+"""Returns whether two results are known to have tested different inputs."""
+
+
+class CommitResult(Struct, frozen=True):
+    """An attestation result and the commit that was tested."""
+
+    commit: str
+    attestation: Attestation
+    position: int
+    """How far back in the environment's history it was recorded. An older result has a higher position."""
+
+    @property
+    def failed(self) -> bool:
+        """Whether the result is `fail`."""
+        return self.attestation.result is AttestationResult.FAIL
+
+    def is_newer_than(self, other: "CommitResult") -> bool:
+        """Return whether this result was recorded after another."""
+        return self.position < other.position
+
+
+def standing_failure(
+    commit: str,
+    stored: Attestation | None,
+    position: int | None,
+    results: Iterable[CommitResult],
+    contains: Contains,
+    differ: Differ = lambda _a, _b: False,
+) -> CommitResult | None:
+    """Return the `fail` that applies to a commit. `results` are those of one attestation in one stage, newest first.
+
+    Take a history A, B, C, where `commit` is C, and B has failed. If C was tested, its newest result decides. If not,
+    C inherits the failure of B, unless a commit between them has passed.
+
+    If the stage has settled on C, `position` is how far back that was, counted like `CommitResult.position`, and
+    `stored` is the result that the stage's state has for C. Otherwise both are None.
+
+    A result stays in the state while its unit does not run again, so `stored` can be a pass of another commit than C.
+    That pass clears C in two cases:
+
+    1. The commit that passed is not an ancestor of C. For example, a later commit D has passed with the receipts of C.
+    2. The pass is newer than the failure, and tested other inputs. For example, a rollback to A passes, and C then
+       reverts B. C runs nothing, so it keeps the pass of A.
+    """
+    newest_by_commit: dict[str, CommitResult] = {}
+    for result in results:
+        if result.commit == commit:
+            return result if result.failed else None
+        is_stored_pass = not result.failed and result.attestation == stored
+        if is_stored_pass and not contains(commit, result.commit):
+            return None  # case 1
+        newest_by_commit.setdefault(result.commit, result)
+    passes = [result for result in newest_by_commit.values() if not result.failed]
+    failures = [result for result in newest_by_commit.values() if result.failed]
+    stored_pass = next((result for result in passes if result.attestation == stored), None)
+    for failure in failures[:_COMPARED_FAILURES]:
+        is_inherited = _inherits(commit, position, failure, passes, contains)
+        if is_inherited and not _is_cleared_by(stored_pass, failure, differ):
+            return failure
+    return None
+
+
+def _is_cleared_by(stored_pass: CommitResult | None, failure: CommitResult, differ: Differ) -> bool:
+    """Check case 2 of `standing_failure`."""
+    if stored_pass is None or not stored_pass.is_newer_than(failure):
+        return False
+    # A test unit without `dependsOn` keeps its pass when the bad change returns, so the inputs must differ too.
+    return differ(stored_pass, failure)
+
+
+def _inherits(
+    commit: str, settled_position: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
+) -> bool:
+    """Return whether a commit follows a failed one, and contains no commit that has passed in between.
+
+    It follows the failed commit if it descends from it, or if the two have diverged and it settled after the failure.
+    """
+    failed_before_settling = settled_position is not None and failure.position >= settled_position  # higher is older
+    if contains(commit, failure.commit):
+        later_passes = (each for each in passes if contains(each.commit, failure.commit))
+    elif failed_before_settling and not contains(failure.commit, commit):
+        # A rebase or squash removes the failed commit from the history, so only the order of deployment remains.
+        later_passes = (each for each in passes if each.is_newer_than(failure))
+    else:
+        return False
+    return not any(contains(commit, each.commit) for each in later_passes)
+
+
+def open_results(commit: str, results: Iterable[CommitResult], contains: Contains) -> list[CommitResult]:
+    """Reduce `results` to those that a descendant of `commit` needs for `standing_failure`, newest first.
+
+    Take a history A, B, C, where `commit` is C. If A and C have failed and B has passed, the result is C and B:
+
+    * The failure of A is dropped, because the newest pass, B, descends from it. The failure of C is still "open".
+    * The newest pass is kept while a failure is open, because it can clear the failure of a commit that was rebased.
+
+    The other passes are dropped. The reduced list may therefore show a failure that was cleared, but it hides none.
+    """
+    newest_by_commit: dict[str, CommitResult] = {}
+    for result in results:
+        newest_by_commit.setdefault(result.commit, result)
+    failures = [result for result in newest_by_commit.values() if result.failed]
+    if not failures:
+        return []
+    passes = (result for result in newest_by_commit.values() if not result.failed)
+    last_pass = next((result for result in passes if contains(commit, result.commit)), None)
+    if last_pass is None:
+        return failures[:_COMPARED_FAILURES]
+    unfixed = (failure for failure in failures if not contains(last_pass.commit, failure.commit))
+    open_failures = list(islice(unfixed, _COMPARED_FAILURES))
+    if not open_failures:
+        return []
+    return sorted([*open_failures, last_pass], key=lambda result: result.position)
