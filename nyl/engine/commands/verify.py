@@ -67,7 +67,7 @@ from nyl.engine.rules.attestation_status import environment_attestation_reports,
 from nyl.engine.rules.attestations import upstream_runs
 from nyl.engine.rules.exec_repairs import effective_policy, repair_of
 from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix
-from nyl.engine.rules.next_steps import redeploy_command
+from nyl.engine.rules.repeat_commands import redeploy_command
 from nyl.engine.run.commit_messages import RunDescription, trailers
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.project.config import SecretsProviderKind

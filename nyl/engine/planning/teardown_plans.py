@@ -38,7 +38,7 @@ from nyl.engine.removal.teardown_warnings import request_warnings, waiting_warni
 from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.next_steps import redeploy_command
+from nyl.engine.rules.repeat_commands import redeploy_command
 from nyl.engine.rules.requested_teardowns import TeardownIntent, owned_kinds, rejected_teardowns
 from nyl.engine.rules.teardown import Permissions, queued_deletions
 from nyl.project.resources import Enforcement, Environment

@@ -35,6 +35,7 @@ _WORD = re.compile(r"[\w.-]+")
 _AFFECTS_ALL_UNITS = frozenset({FILE_NAME, "Environment", "EnvironmentGroup"})
 """A changed file that has one of these as its name, or as a word in its text, may affect every unit."""
 _LITERAL_POLICY = re.compile(r"""\bdeletionPolicy["']?: *["']?(Retain|Teardown)\b""")
+"""Matches `deletionPolicy: Retain` and `"deletionPolicy": "Retain"`."""
 _FIRST_BATCH = 8
 _LARGEST_BATCH = 2048
 
@@ -46,7 +47,7 @@ class DeclarationHistory:
         self._workspace = workspace
         self._remote = SourceRemote(workspace)
         self._load_commit = cache(partial(_CommitDeclarations, workspace, environment))
-        self._histories: dict[str, _CommitGraph] = {}
+        self._graphs: dict[str, _CommitGraph] = {}
         self.has_commit = cache(self._remote.has_commit)
         self._merge_base = cache(partial(fetch_merge_base, self._remote.refs))
 
@@ -59,15 +60,15 @@ class DeclarationHistory:
             return Lineage(newest={commit: declaration})
         # Before each repetition, `deepening` fetches more history.
         for _ in deepening(self._remote.refs, commit):
-            if commit not in self._histories:
-                self._histories[commit] = _CommitGraph(self._workspace, commit)
-            history = self._histories[commit]
+            if commit not in self._graphs:
+                self._graphs[commit] = _CommitGraph(self._workspace, commit)
+            history = self._graphs[commit]
             lineage = self._search(unit, history)
             # `roots` are the commits at which the search ran out of parents. If a shallow clone hides their parents,
             # those may still declare the unit.
             if history.is_complete(lineage.roots):
                 return lineage
-            del self._histories[commit]  # Its graph lacks the commits that the next fetch adds.
+            del self._graphs[commit]  # Its graph lacks the commits that the next fetch adds.
         return None
 
     def selected(self, unit: UnitIdentity, commit: str) -> Declaration | None:
@@ -89,11 +90,11 @@ class DeclarationHistory:
         Without `bases`, all history counts. A shallow clone is deepened as needed, and unavailable history counts as a
         change. Raises NYL-REMOTE-UNAVAILABLE.
         """
-        at_source = _ownership(self.under_any_name(unit, names, source))
+        at_source = _names_and_enabled(self.under_any_name(unit, names, source))
         # First compare the ends of the branch: C with A. Without a base, compare `source` with `tip`. That finds
         # uncommitted changes, which the search below does not cover.
         starts = bases or [tip]
-        if all(_ownership(self.under_any_name(unit, names, commit)) != at_source for commit in starts):
+        if all(_names_and_enabled(self.under_any_name(unit, names, commit)) != at_source for commit in starts):
             return True
         # Equal ends can hide a change, as when B adds the unit and C removes it. So check each commit too.
         refs = self._remote.refs
@@ -118,8 +119,8 @@ class DeclarationHistory:
         """
         reader = _UnitReader(unit, names, history, self._load_commit)
         for commit, parents in history.graph.items():
-            ownership = _ownership(reader.declarations_at(commit))
-            if parents and all(_ownership(reader.declarations_at(parent)) != ownership for parent in parents):
+            ownership = _names_and_enabled(reader.declarations_at(commit))
+            if parents and all(_names_and_enabled(reader.declarations_at(parent)) != ownership for parent in parents):
                 yield commit
 
     def inherited(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
@@ -255,7 +256,7 @@ class _CommitDeclarations:
         return policy_of(self._project.config.unit_defaults.get(document.kind, {}))
 
 
-def _ownership(declarations: Iterable[Declaration]) -> set[tuple[str, bool]]:
+def _names_and_enabled(declarations: Iterable[Declaration]) -> set[tuple[str, bool]]:
     """Return the names under which the environment selects a unit, each with whether it is enabled."""
     return {(each.name, each.enabled) for each in declarations if each.selected}
 

@@ -104,15 +104,15 @@ class InputReader:
             for source, file in selections[declared.unit.name].files
             if not file.submodule
         }
-        known = self._cached_digests.get_many(repository_by_oid)
-        fresh: dict[str, str | None] = {}
+        cached = self._cached_digests.get_many(repository_by_oid)
+        computed: dict[str, str | None] = {}
         for repository, reader in list(self._readers.items()):
-            unread = [oid for oid, owner in repository_by_oid.items() if owner is repository and oid not in known]
+            unread = [oid for oid, owner in repository_by_oid.items() if owner is repository and oid not in cached]
             for oid, facts in reader.sha256_many(unread).items():
-                fresh[oid] = None if facts.lfs_pointer else f"sha256:{facts.sha256}"
-        if fresh:
-            self._cached_digests.put_many(fresh)
-        return known | fresh
+                computed[oid] = None if facts.lfs_pointer else f"sha256:{facts.sha256}"
+        if computed:
+            self._cached_digests.put_many(computed)
+        return cached | computed
 
 
 def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceTree) -> list[Diagnostic]:

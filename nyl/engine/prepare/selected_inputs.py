@@ -37,7 +37,9 @@ class InputSelection(Struct):
     unused: set[tuple[str, str]] = field(default_factory=set)
     """The sources and paths of matched files that cannot affect the unit. They are recorded, but are not in the key."""
     has_outside_inputs: bool = False
+    """Whether the driver discovered inputs that are not in the commit."""
     exclusion: Exclusion | None = None
+    """A setting in the unit's files that forbids executing it, such as Terragrunt's `exclude` block."""
 
     @property
     def files(self) -> list[tuple[str, MatchedFile]]:

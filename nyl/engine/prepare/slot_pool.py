@@ -103,7 +103,7 @@ class Slot(Struct):
         return self.checkouts[key].reset(request.content.commit, request.paths_with_attributes, clones, filtered)
 
     def _reset_empty_directory(self, project_folder: str) -> Path:
-        """Recreate `empty/` with an empty project directory, for a private unit without inputs. Runs no Git."""
+        """Recreate `empty/` with an empty project directory, for a unit whose partial checkout has no paths."""
         from nyl.git.worktree.scans import remove
 
         root = self.folder / "empty"

@@ -40,7 +40,7 @@ from nyl.state.model.promotions import PromotionRecord
 
 
 class Source(Struct, frozen=True):
-    """A run's source commit. `override` is the --source argument; `snapshot` is set for --worktree."""
+    """A run's source commit. `override` is --source. With --worktree, `snapshot` is a commit of the working tree."""
 
     commit: str
     override: str | None = None

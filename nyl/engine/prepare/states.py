@@ -35,13 +35,15 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.fetcher import RefPatterns, StateFetcher
 from nyl.state.store import StateParts, StateStore
 
-_ANY_DEFAULT = StateLocation.usual("*")
+_WILDCARD_LOCATION = StateLocation.usual("*")
 """The default location with a wildcard for the environment, as in `refs/heads/nyl/*/desired`."""
-_COORDINATION_REFS = f"{_ANY_DEFAULT.coordination_prefix}/*"
+_COORDINATION_REFS = f"{_WILDCARD_LOCATION.coordination_prefix}/*"
 """The leases and run refs of all environments that use the default prefix."""
-_DEFAULT_REFS = RefPatterns(tips=(_ANY_DEFAULT.desired_ref, _ANY_DEFAULT.observed_ref), complete=(_COORDINATION_REFS,))
-"""The refs of every state at a default location, declared or not. `tips` may be fetched without their history."""
-_PREVIEWS = RefPatterns(tips=(f"{PREVIEW_REFS}*",), complete=(_COORDINATION_REFS,))
+_DEFAULT_REFS = RefPatterns(
+    tips=(_WILDCARD_LOCATION.desired_ref, _WILDCARD_LOCATION.observed_ref), complete=(_COORDINATION_REFS,)
+)
+"""The refs of every state at a default location, declared or not. Only `complete` refs need their history."""
+_PREVIEW_PATTERNS = RefPatterns(tips=(f"{PREVIEW_REFS}*",), complete=(_COORDINATION_REFS,))
 _GONE_OR_FOREIGN = (Code.STATE_MISSING, Code.STATE_MOVED, Code.STATE_FOREIGN)
 
 ReadState = tuple[StateStore, StateSnapshot]
@@ -147,7 +149,7 @@ class States(Struct, dict=True):
         branches = refs_below(repository, f"refs/remotes/{remote}/nyl" if remote else "refs/heads/nyl")
         tips = {f"refs/heads/nyl/{branch}": commit for branch, commit in branches.items()}
         found: dict[str, StateLocation] = {}
-        for name, location in _without_declared(_default_locations(tips), declared).items():
+        for name, location in _without_declared(_locations_of_refs(tips), declared).items():
             documents = self.store_at(name, location).access.documents
             if documents.is_live(tips[location.desired_ref]):
                 found[name] = location
@@ -156,15 +158,15 @@ class States(Struct, dict=True):
     def default_locations(self) -> dict[str, StateLocation]:
         """List the default state refs on the remote, by environment name."""
         remote = SourceRemote(self.workspace).refs
-        pattern = _ANY_DEFAULT.desired_ref
+        pattern = _WILDCARD_LOCATION.desired_ref
         listing = self._fetcher.cached(remote, [pattern])
         if listing is None:
             if self._batches_all and isinstance(remote, Remote):
                 # Unlike a listing, this fetch includes the batch, so later reads can reuse it.
-                listing = self._fetcher.fetch(remote, _ANY_DEFAULT, RefPatterns(tips=(pattern,)))
+                listing = self._fetcher.fetch(remote, _WILDCARD_LOCATION, RefPatterns(tips=(pattern,)))
             else:
                 listing = remote.list(pattern)
-        return _default_locations(listing)
+        return _locations_of_refs(listing)
 
     def previews(self) -> dict[str, ReadState | NylError]:
         """Read the project's previews with at most one fetch, or none with --local. Raises NYL-REMOTE-UNAVAILABLE."""
@@ -184,12 +186,12 @@ class States(Struct, dict=True):
     def preview_refs(self) -> Mapping[str, str]:
         """Return the commits of the previews' refs and of all default coordination refs, with at most one fetch."""
         remote = own_remote(self.workspace)
-        patterns = (*_PREVIEWS.tips, *_PREVIEWS.complete)
+        patterns = (*_PREVIEW_PATTERNS.tips, *_PREVIEW_PATTERNS.complete)
         listing = self._fetcher.cached(remote, patterns)
         if listing is not None:
             return listing
         if isinstance(remote, Remote):
-            return self._fetcher.fetch(remote, _ANY_DEFAULT, _PREVIEWS)
+            return self._fetcher.fetch(remote, _WILDCARD_LOCATION, _PREVIEW_PATTERNS)
         return remote.list(*patterns)
 
     def readable_previews(self) -> list[StateSnapshot]:
@@ -289,15 +291,15 @@ class States(Struct, dict=True):
         url = _push_url(location)
         if url is not None:
             # This mirror is outside the cache, because unpublished work must survive clearing the cache.
-            original: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
+            origin: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
         else:
-            original = own_remote(workspace)
-        online = self._open(name, location, original)
-        if not isinstance(original, Remote):
+            origin = own_remote(workspace)
+        online = self._open(name, location, origin)
+        if not isinstance(origin, Remote):
             return online
         # Until the copy has unpublished work, it shows the remote's last known commits, which `online` reads offline.
         read_known_tips = online.access.seen.newest_known_tips
-        copy = LocalCopy(original.repository, original.description, followed=online.refs.state, seen=read_known_tips)
+        copy = LocalCopy(origin.repository, origin.description, followed=online.refs.state, seen=read_known_tips)
         return self._open(name, location, copy, is_local=True)
 
     def _open(
@@ -347,7 +349,7 @@ def _without_declared(
     return {name: location for name, location in undeclared.items() if location.desired_ref not in used_refs}
 
 
-def _default_locations(refs: Collection[str]) -> dict[str, StateLocation]:
+def _locations_of_refs(refs: Collection[str]) -> dict[str, StateLocation]:
     names = {ref.split("/")[-2] for ref in refs}
     locations = {name: StateLocation.usual(name) for name in sorted(names) if is_name(name)}
     return {name: location for name, location in locations.items() if location.desired_ref in refs}

@@ -262,7 +262,7 @@ def _check_producers(
     for address in sorted(unit.required, key=str):
         known = producers.in_environment_of(address)
         if known is None or address.unit not in known:
-            owner = _declared_owner(address, scope) if environment.is_preview else None
+            owner = _declared_environment_with(address, scope) if environment.is_preview else None
             report(
                 unreadable_producer_error(unit.rendered, environment, scope.unreadable(address.unit))
                 or unknown_producer_error(address, unit.rendered, environment.name, known, scope.environments, owner)
@@ -278,7 +278,7 @@ def _check_producers(
                 report(error)
 
 
-def _declared_owner(address: UnitAddress, scope: ReferenceScope) -> str | None:
+def _declared_environment_with(address: UnitAddress, scope: ReferenceScope) -> str | None:
     """For a producer that a preview lacks, return the first declared environment that has it."""
     if address.environment is not None:
         return None

@@ -145,7 +145,7 @@ class ProjectCheck:
         return check_units(environment, rendered.rendering.units, self._driver_of, scope, problems, rendered.expansions)
 
     def _check_input_globs(self, units: Iterable[CheckedUnit], problems: Problems) -> None:
-        """Report each unit with an input glob that leads out of its repository, for which `rooted` raises."""
+        """Report each unit with an input glob that leads out of its repository."""
         for unit in units:
             try:
                 inputs = declared_inputs(unit)
@@ -155,7 +155,7 @@ class ProjectCheck:
                 for files in inputs.files:
                     base = "" if files.source in remote_fields else self._folder
                     for glob in files.globs:
-                        rooted(base, glob)
+                        rooted(base, glob)  # raises for such a glob
             except NylError as error:
                 problems.add(unit.located(error))
 

@@ -84,8 +84,8 @@ def has_reviewed_digest(planned: Planned, ceiling: Ceiling) -> bool:
     if ceiling.digest is None:
         return False
     # Earlier versions of nyl wrote digests that do not depend on the execution key, so also try adding the key.
-    reviewed = {ceiling.digest, keyed_digest(ceiling.digest, ceiling.key)}
-    return not reviewed.isdisjoint((planned.digest, planned.former_digest))
+    reviewed_digests = {ceiling.digest, keyed_digest(ceiling.digest, ceiling.key)}
+    return not reviewed_digests.isdisjoint((planned.digest, planned.former_digest))
 
 
 def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceiling) -> str:
@@ -98,14 +98,14 @@ def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceili
     return "the planned values changed" if ceiling.digest and changes else ""
 
 
-def _describe_excess_by_value(planned: Planned, ceiling: Ceiling, reviewed: ResourceValues) -> str:
+def _describe_excess_by_value(planned: Planned, ceiling: Ceiling, reviewed_values: ResourceValues) -> str:
     """Describe the changes that were not reviewed, or that do not set the reviewed values."""
     if ceiling.ignores_values:
-        reviewed = {address: _with_any_values(attributes) for address, attributes in reviewed.items()}
+        reviewed_values = {address: _with_any_values(attributes) for address, attributes in reviewed_values.items()}
     parts = list[str]()
     if added := describe_extra_changes(planned.resources or (), _reviewed_changes(planned, ceiling)):
         parts.append(f"it would also {added}")
-    if altered := enumerated(altered_attributes(planned, ceiling, reviewed)):
+    if altered := enumerated(altered_attributes(planned, ceiling, reviewed_values)):
         parts.append(f"the planned values changed for {altered}")
     return "; ".join(parts)
 
@@ -164,11 +164,11 @@ def _reviewed_changes(planned: Planned, ceiling: Ceiling) -> Iterator[ResourceCh
 
     Another run may have done part of the work, so that a reviewed creation or replacement has become an update.
     """
-    reviewed = set(ceiling.resources or ())
+    reviewed_actions = set(ceiling.resources or ())
     created = _created_addresses(ceiling)
     for change in planned.resources or ():
         was_reviewed_as_new = change.address in created and not _has_masked_address(change)
-        if change in reviewed or (_is_in_place(change) and was_reviewed_as_new):
+        if change in reviewed_actions or (_is_in_place(change) and was_reviewed_as_new):
             yield change
 
 

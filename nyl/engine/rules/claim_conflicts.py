@@ -101,7 +101,8 @@ def execution_error(
 def adoption_error(unit: Claimant, found: Claims, declared: Iterable[Claimant]) -> NylError | None:
     """Reject the first use of an existing resource that another unit also declares. It may belong to either unit."""
     already_used = established(unit.claims)
-    adopted = {name: instance for name, instance in found.items() if instance and name not in already_used}
+    existing = {name: instance_id for name, instance_id in found.items() if instance_id}  # a reserved one has no ID
+    adopted = {name: instance_id for name, instance_id in existing.items() if name not in already_used}
     return duplicate_error(replace(unit, claims=adopted), declared)
 
 
@@ -109,7 +110,7 @@ def is_new_to(unit: Claimant, found: Claims) -> bool:
     """Return whether a preview's unit meets the `found` resources for the first time.
 
     That is so if `found` has at least one resource, the unit has reserved none of them, and it has no established
-    claim at all. A unit with an established claim is checked by `continuity_error` instead.
+    claim at all. An established claim is instead compared with the resource, in `claim_continuity.py`.
     """
     if not found or established(unit.claims):
         return False
@@ -164,14 +165,14 @@ def _find_successor(
     """Return the first of the `unproven_units` that resembles the leaving one, or whose claims may be the same."""
     owners = list(owners)
     leaving_sources = before.get(leaving.declaration, leaving).sources
-    refused = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
+    denied_a_claim = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
     for unit in unproven_units(leaving, before, declared, owners):
         # The name counts only for a unit with a source directory, such as a module that moves to another environment.
         has_same_name = unit.sources and unit.name == leaving.name
         has_same_source = unit.sources & leaving_sources
         # Either the new unit's claims are only known at run time, or it was refused a resource that another unit owns.
         # In both cases, it may want the leaving unit's resources.
-        may_have_same_claims = unit.claims is None or unit.declaration in refused
+        may_have_same_claims = unit.claims is None or unit.declaration in denied_a_claim
         if has_same_name or has_same_source or may_have_same_claims:
             return unit
     return None

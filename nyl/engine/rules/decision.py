@@ -275,7 +275,7 @@ def _decide_condition(
 def _retry_reason(condition: Condition, key: str | None) -> str:
     reason = f"the last execution failed and may be retried: {condition.reason}"
     if key is not None and key != condition.execution_key:
-        # The error is about earlier inputs. People get the second wording, or they would think that their fix failed.
+        # A `Phrase` has a second wording for people, who would take this error about earlier inputs for a failed fix.
         return Clauses(Phrase(reason, "its inputs changed after the last execution failed"))
     if condition.category == FailureCategory.POLICY:
         return Clauses(Phrase(reason, f"{condition.reason} in the last run"))

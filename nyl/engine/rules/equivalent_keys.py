@@ -13,7 +13,6 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from itertools import combinations, islice
 from typing import Any
 
-from nyl.core import structs
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.execution_key import dependency_keys, execution_key, without_reruns
@@ -22,9 +21,6 @@ from nyl.units.driver import Driver, RecoveryPolicy
 
 _MAX_SUBSETS = 256
 """Enough for every combination of eight sensitive outputs."""
-
-
-# Changes that keep a receipt current
 
 
 def key_for_receipt(
@@ -72,7 +68,7 @@ def differs_only_in_unused_files(
     if not unused and not any(file.unused for file in recorded.inputs.files):
         return False  # No file is or was unused, so the keys differ for another reason.
     used_files = tuple(file for file in recorded.inputs.files if (file.source, file.path) not in unused)
-    recomputed_key = execution_key(driver, recorded.resolved_spec, structs.replace(recorded.inputs, files=used_files))
+    recomputed_key = execution_key(driver, recorded.resolved_spec, replace(recorded.inputs, files=used_files))
     return recomputed_key == execution_key(driver, spec, inputs)
 
 
@@ -83,8 +79,8 @@ def key_with_unused_files(
 
     An approval that has this key stays valid.
     """
-    files = (structs.replace(file, unused=file.unused and not was_hashed(file.path)) for file in inputs.files)
-    return execution_key(driver, spec, structs.replace(inputs, files=tuple(files)))
+    files = (replace(file, unused=file.unused and not was_hashed(file.path)) for file in inputs.files)
+    return execution_key(driver, spec, replace(inputs, files=tuple(files)))
 
 
 def as_last_executed(

@@ -19,8 +19,6 @@ from nyl.project.units import is_forward_only
 from nyl.state.model.documents import DesiredUnit, ObservedUnit
 from nyl.units.driver import Driver
 
-# Forward-only units
-
 
 def forward_only_commit(
     spec: Mapping[str, Any], recorded: DesiredUnit | None, observed: ObservedUnit | None, driver: Driver | None = None

@@ -105,7 +105,7 @@ def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | No
         return ImportDecision(ImportOutcome.FAILED, superseded=is_superseded)
     if receipt is None or key is None or key == receipt.execution_key:
         return ImportDecision(ImportOutcome.IMPORTED)
-    # The person who deployed this result has already tried to replace it with the current inputs, so the unit may run.
+    # A later --local run knew this result, and tried to replace it with the current inputs, so the unit may run.
     if key in entry.attempted_keys:
         return ImportDecision(ImportOutcome.IMPORTED)
     # The unit's inputs have changed since. The receipt can be discarded only if the execution changed nothing.

@@ -45,7 +45,7 @@ def changed_inputs(
         return None
     if promoted is None:  # `spec` is resolved
         old_spec, new_spec = recorded.resolved_spec, spec
-        other = _other_differences(driver, spec, inputs, recorded, receipt)
+        other = _differences_outside_spec(driver, spec, inputs, recorded, receipt)
     else:
         previously_promoted = dict(_values_at(recorded.resolved_spec, promoted))
         old_spec, new_spec = substitute(recorded.spec, previously_promoted), substitute(spec, promoted)
@@ -63,7 +63,7 @@ def changed_inputs(
     return Explanation(fields, tuple(_file_differences(recorded.inputs, inputs)), tuple(other), values)
 
 
-def _other_differences(
+def _differences_outside_spec(
     driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, recorded: DesiredUnit, receipt: Receipt
 ) -> list[str]:
     """Describe the changes to a resolved unit's fingerprint, environment variables and `rerun` dependencies."""

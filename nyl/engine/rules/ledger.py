@@ -8,6 +8,7 @@ Suppose that a run executes `db`, whose output `app` reads. The new receipt is n
 3. The run adds its own results to `desired` and `results`, and reads units with `desired_of` and `observed_of`.
 4. `written_documents`, `with_renames`, `imported_record` and `consumed_refs` supply the transition commit.
 
+The fields from `inspected` on also pass findings between the steps of a run, such as from the executor to the reports.
 An *attempt* is an execution that has started since a unit's last receipt, and so may have changed its resources.
 """
 
@@ -114,9 +115,9 @@ class Ledger(Struct, dict=True):
 
     def desired_of(self, unit: str) -> DesiredUnit | None:
         """Return the latest desired document of a unit."""
-        known = self.desired.get(unit)
-        if known is not None or unit in self.dropped:
-            return known
+        from_this_run = self.desired.get(unit)
+        if from_this_run is not None or unit in self.dropped:
+            return from_this_run
         return self.snapshot.desired.get(unit)
 
     @property
@@ -140,7 +141,7 @@ class Ledger(Struct, dict=True):
         self.restored[name] = result.observed
 
     def drop(self, unit: str, kept: DesiredUnit | None = None) -> None:
-        """Delete a unit's records, optionally keeping the desired document `kept`."""
+        """Delete a unit's records. `kept` becomes its desired document, if it is given."""
         self.dropped.add(unit)
         self.desired.pop(unit, None)
         self.results.pop(unit, None)
@@ -191,8 +192,8 @@ class Ledger(Struct, dict=True):
     def hold_reason(self, unit: str) -> str:
         """Return the reason of a unit's hold, or "". A recorded hold takes precedence over one sent to this run."""
         document = self.desired_of(unit)
-        recorded = document.hold if document else None
-        hold = recorded or self.holds.get(unit) or self.holds.get(self.moved_from(unit) or unit)
+        stored_hold = document.hold if document else None
+        hold = stored_hold or self.holds.get(unit) or self.holds.get(self.moved_from(unit) or unit)
         return hold.reason if hold else ""
 
     def write_holds(self, declared: DeclaredKinds) -> None:
@@ -200,14 +201,14 @@ class Ledger(Struct, dict=True):
 
         A unit that the run removed keeps its last document, held and without a uid, so that no run recreates it.
         """
-        for name, hold in self.holds.items():
-            unit = self.renames.get(name, name)
-            recorded = self.desired_of(unit)
-            before = self.snapshot.desired.get(unit)
-            if recorded is None and before is not None:
-                self.desired[unit] = held_without_incarnation(before, hold)
+        for held_name, hold in self.holds.items():
+            unit = self.renames.get(held_name, held_name)
+            latest = self.desired_of(unit)
+            in_snapshot = self.snapshot.desired.get(unit)
+            if latest is None and in_snapshot is not None:
+                self.desired[unit] = held_without_incarnation(in_snapshot, hold)
             else:
-                self.desired[unit] = ensure_held(self.snapshot.environment, unit, recorded, hold, declared)
+                self.desired[unit] = ensure_held(self.snapshot.environment, unit, latest, hold, declared)
 
     def import_result(self, unit: str, key: str | None) -> None:
         """Import the result that a dead run left for a unit, if any.
@@ -239,10 +240,10 @@ class Ledger(Struct, dict=True):
     def facts_of(self, unit: str) -> ReceiptFacts:
         """Return the unit's latest receipt in the form that drivers receive."""
         observed = self.observed_of(unit)
-        recorded = self.desired_of(unit)
-        uid = recorded.unit.uid if recorded else None
+        document = self.desired_of(unit)
+        uid = document.unit.uid if document else None
         # nyl 0.1.0 accepted empty secrets, so a unit that it deployed may have one that its spec does not allow.
-        allows_empty = recorded is not None and predates_empty_secret_check(recorded, observed)
+        allows_empty = document is not None and predates_empty_secret_check(document, observed)
         if observed is None or observed.receipt is None:
             return ReceiptFacts(uid=uid, allows_empty_secrets=allows_empty)
         artifacts = {name: self.artifact(unit, name) for name in observed.receipt.artifacts}
@@ -294,8 +295,8 @@ def with_replaced_attempts(after: StateSnapshot, before: StateSnapshot, units: I
     observed = dict(after.observed)
     for unit in desired.keys() & set(units):
         replaced = before.desired.get(unit)
-        failure = before.observed.get(unit)
-        desired[unit], inherited = inherit_attempts(desired[unit], observed.get(unit), replaced, failure)
+        replaced_result = before.observed.get(unit)
+        desired[unit], inherited = inherit_attempts(desired[unit], observed.get(unit), replaced, replaced_result)
         if inherited is not None:
             observed[unit] = inherited
     return replace(after, desired=desired, observed=observed)
@@ -305,18 +306,18 @@ def written_documents(
     ledger: Ledger,
 ) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
     """Return the documents that differ from the snapshot, with None for deleted ones."""
-    before = ledger.snapshot
-    deleted = (name for name in ledger.dropped if name in before.desired and name not in ledger.desired)
+    snapshot = ledger.snapshot
+    deleted = (name for name in ledger.dropped if name in snapshot.desired and name not in ledger.desired)
     desired: dict[str, DesiredUnit | None] = dict.fromkeys(deleted)
     latest = {name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.desired.items()}
-    desired |= {name: doc for name, doc in latest.items() if before.desired.get(name) != doc}
+    desired |= {name: doc for name, doc in latest.items() if snapshot.desired.get(name) != doc}
 
-    observed: dict[str, ObservedUnit | None] = {name: None for name in ledger.dropped if name in before.observed}
+    observed: dict[str, ObservedUnit | None] = {name: None for name in ledger.dropped if name in snapshot.observed}
     results = {name: result.observed for name, result in ledger.results.items() if not result.removed}
     for name, result in results.items():
         # A missing document counts as an empty one, so an empty result creates no file.
         empty = ObservedUnit(result.unit)
-        if before.observed.get(name, empty) != result:
+        if snapshot.observed.get(name, empty) != result:
             observed[name] = result
     return desired, observed
 
@@ -365,13 +366,13 @@ def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> E
 def consumed_refs(ledger: Ledger, run: str) -> Consumption:
     """Return the refs of dead runs that `run` deletes with its transition commit.
 
-    Of the imported `runs`, the `retired` ones have a result for an uncertain unit. They are kept as *evidence refs*,
-    for `nyl recover --accept`. `evidence` lists the earlier evidence refs that no unit needs any longer.
+    `runs` has all other run refs. Those that have a result for an uncertain unit are also `retired`: they are kept as
+    *evidence refs*, for `nyl recover --accept`. `evidence` has the earlier evidence refs that no unit needs any longer.
     """
     snapshot = ledger.snapshot
-    after = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}
+    latest_observed = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}
     return Consumption(
         runs=frozenset(snapshot.runs) - {run},
-        retired=runs_needed(ledger.takeover.runs, after),
-        evidence=frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, after),
+        retired=runs_needed(ledger.takeover.runs, latest_observed),
+        evidence=frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, latest_observed),
     )

@@ -1,6 +1,6 @@
 """Find a removed unit's newest *declarations*, its YAML documents in the source history.
 
-They decide whether its resources are kept, even if the environment never deployed them. `find_lineage` searches twice:
+They decide whether its resources are kept, even if the environment never deployed them. `find_lineage` has three steps:
 
     A  declares `db`                      1. `_search_back` starts at C, and stops here.
     B  has `store` with `movedFrom: db`   2. `_follow_forward` follows the unit to its newest declaration.
@@ -76,7 +76,7 @@ def _search_back(
     Return the visited commits, children first, and the declarations at which the search stopped.
     """
     searched = list[str]()
-    found = dict[str, Declaration]()
+    last_selected = dict[str, Declaration]()
     open_branches = {next(iter(graph))}  # the next commit of each branch that has not reached a declaration yet
     ancestors_of_found = set[str]()
     for commit, parents in graph.items():
@@ -88,11 +88,11 @@ def _search_back(
             continue
         searched.append(commit)
         if declaration := selected_declaration(unit, declared(commit)):
-            found[commit] = declaration
+            last_selected[commit] = declaration
             ancestors_of_found.update(parents)
         else:
             open_branches.update(parents)
-    return searched, found
+    return searched, last_selected
 
 
 def _follow_forward(

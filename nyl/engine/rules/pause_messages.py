@@ -10,7 +10,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, Phrase, Sentence, command, commands_of
 from nyl.core.structs import replace
-from nyl.engine.rules.next_steps import rollback_range
+from nyl.engine.rules.repeat_commands import rollback_range
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import Pause
 

@@ -39,7 +39,7 @@ def find_renames(
     free_names = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
 
     # 1. Match by `movedFrom`.
-    stored_names = _stored_names_of_dead_runs(state, dead, desired)
+    stored_names = _stored_names_of_dead_run_units(state, dead, desired)
     moves = list[tuple[str, str]]()
     for name, unit in units.items():
         moves += [(old, name) for old in _declared_old_names(unit, leaving, stored_names.get(name))]
@@ -58,7 +58,7 @@ def find_renames(
     for old, name in moves:
         problem = _ambiguity(old, name, moves, state.environment)
         if problem is None:
-            problem = _conflict(units[name], desired[old], occupied=name not in free_names)
+            problem = _obstacle(units[name], desired[old], occupied=name not in free_names)
         if problem is not None:
             problems.add(move_error(units[name], old, *problem).about(environment=state.environment))
     problems.raise_any()
@@ -87,7 +87,7 @@ def _documents_with_dead_runs(
     return desired, observed
 
 
-def _stored_names_of_dead_runs(
+def _stored_names_of_dead_run_units(
     state: StateSnapshot, dead: Iterable[str], desired: Mapping[str, DesiredUnit]
 ) -> dict[str, str | None]:
     """Map each unit's name in a dead run to its name in nyl's state: `{"store": "db"}` if that run renamed `db`.
@@ -163,7 +163,7 @@ def _ambiguity(old: str, new: str, moves: Iterable[tuple[str, str]], environment
     return None
 
 
-def _conflict(unit: RenderedUnit, previous: DesiredUnit, *, occupied: bool) -> tuple[str, str] | None:
+def _obstacle(unit: RenderedUnit, previous: DesiredUnit, *, occupied: bool) -> tuple[str, str] | None:
     """Return the problem that prevents a rename, and its fix. `occupied` is whether the new name has already run."""
     old = previous.unit
     forget = Sentence(

@@ -48,7 +48,7 @@ class TeardownIntent(Struct, frozen=True):
 def with_teardown_request(document: DesiredUnit, options: TeardownIntent, effect: LeavingEffect) -> DesiredUnit:
     """Return the document with the teardown request. A held unit stays held.
 
-    `effect` is the unit's deletion policy, which only `nyl teardown --all` obeys.
+    `effect` is what the unit's deletion policy asks for, which only `nyl teardown --all` obeys.
     A repeated request keeps the original author, time and reason unless it adds a hold.
     """
     if document.unit.uid is None:
@@ -66,17 +66,17 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
     stays marked as leaving so that nyl can forget it.
     """
     unrequested = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
-    blocked = {name for name, decision in decisions.items() if decision.status in _REJECTED}
-    blocked.update(denied, unrequested)
+    cannot_start = {name for name, decision in decisions.items() if decision.status in _REJECTED}
+    cannot_start.update(denied, unrequested)
     while True:
         waiting = {
             name
             for name, decision in decisions.items()
-            if decision.status in _WAITS_FOR_CONSUMERS and blocked.intersection(decision.others)
+            if decision.status in _WAITS_FOR_CONSUMERS and cannot_start.intersection(decision.others)
         }
-        if waiting <= blocked:
-            return frozenset(blocked - unrequested)
-        blocked |= waiting
+        if waiting <= cannot_start:
+            return frozenset(cannot_start - unrequested)
+        cannot_start |= waiting
 
 
 def is_owned(document: DesiredUnit) -> bool:

@@ -135,8 +135,8 @@ def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
         return _apply_approval(candidate, rules, forced)
     # After `nyl exec`, the receipt may no longer describe the resources.
     if candidate.repair is not None:
-        repaired = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=has_drift, repaired=True)
-        return _apply_approval(candidate, rules, repaired)
+        after_exec = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=has_drift, repaired=True)
+        return _apply_approval(candidate, rules, after_exec)
     if has_drift:
         return _permit_drift_repair(candidate, rules)
     return candidate.decision
@@ -160,8 +160,8 @@ def _permit_drift_repair(candidate: Candidate, rules: RunRules) -> Decision:
     """Run a current unit that has drifted, or report the drift if this run does not repair it."""
     details = "" if candidate.drift == DRIFT.text else f": {candidate.drift}"
     reason = Sentence(DRIFT, details)
-    repair_decision = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
-    needs_approval = repair_decision.stop is not None
+    drift_repair = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
+    needs_approval = drift_repair.stop is not None
     reapply_options = _options_for_unit(candidate, GrantedOptions(approval=needs_approval), reapply=True)
     # --unit excludes the repair. The receipt stays readable, so that the drift does not block a selected consumer.
     if rules.only is not None and candidate.unit not in rules.only:
@@ -169,8 +169,8 @@ def _permit_drift_repair(candidate: Candidate, rules: RunRules) -> Decision:
     if rules.drift_repair is DriftRepair.MANUAL:
         return drifted_decision(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), reapply_options)
     if not rules.repairs:
-        return replace(repair_decision, status=DecisionStatus.DRIFTED)
-    return repair_decision
+        return replace(drift_repair, status=DecisionStatus.DRIFTED)
+    return drift_repair
 
 
 def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
@@ -227,9 +227,9 @@ def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
     return _awaiting(decision, stop)
 
 
-def _options_for_unit(candidate: Candidate, grant: GrantedOptions, *, reapply: bool) -> GrantedOptions:
+def _options_for_unit(candidate: Candidate, options: GrantedOptions, *, reapply: bool) -> GrantedOptions:
     """Complete the options that a message advises for a stopped unit, with --reapply and the digest to approve."""
-    return replace(grant, reapply=reapply, has_plan=grant.has_plan or candidate.has_plan, inputs=candidate.key)
+    return replace(options, reapply=reapply, has_plan=options.has_plan or candidate.has_plan, inputs=candidate.key)
 
 
 def _awaiting(decision: Decision, stop: Stop) -> Decision:

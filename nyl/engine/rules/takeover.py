@@ -4,11 +4,14 @@ Suppose that a run is killed after it has deployed `db`, and while it executes `
 `db`, and only a start record for `app`. The next run imports the receipt of `db`, and marks `app` as uncertain.
 
 1. `take_over` creates a `Takeover`, with a `DeadRunEntry` for each unit in each dead run.
-2. The new run calls `Takeover.import_result` for each unit. `decide_import` chooses the outcome, from which
+2. The new run calls `Takeover.import_result` for each unit. `decide_import` chooses the outcome (`fate`), from which
    `import_result` builds the unit's desired and observed records.
 
-An entry is *outdated* if the state has a newer change to the unit than the dead run read. Its result is then not
-applied. If that change marked the unit uncertain, the result is *late*, and is kept for `nyl recover --accept`.
+A result may no longer apply, for these reasons:
+
+    superseded   The unit's inputs have changed. A receipt is dropped, or makes the unit uncertain if it had effects.
+    outdated     The state has a newer change to the unit than the dead run read. The result is not applied.
+    late         It is outdated, and that change made the unit uncertain. It is kept for `nyl recover --accept`.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -113,7 +116,7 @@ class Takeover(Struct, dict=True):
         decision = decide_import(newest, key, observed, is_outdated=is_outdated)
         self._note_for_report(newest, decision)
         if decision.fate in _LEAVES_UNCERTAINTY:
-            self._warn_late(earlier, key, observed)
+            self._warn_about_late_results(earlier, key, observed)
         # An outdated entry changes the state only if it is a --local result that contradicts the remote one.
         if is_outdated and decision.fate is not ImportOutcome.UNCERTAIN:
             return None
@@ -125,7 +128,7 @@ class Takeover(Struct, dict=True):
         entry = _entry_to_import(up_to_date or entries, desired, observed)
         documents: ImportedDocuments | None
         if is_outdated:
-            documents = self._contested_documents(entry, decision, desired, observed)
+            documents = self._documents_for_local_conflict(entry, decision, desired, observed)
         else:
             documents = self._imported_documents(entry, decision, desired, observed)
         if documents is None:
@@ -156,7 +159,9 @@ class Takeover(Struct, dict=True):
         if decision.fate is ImportOutcome.LATE:
             self.warnings.append(_late_warning(self.environment, entry))
 
-    def _warn_late(self, earlier: Iterable[DeadRunEntry], key: str | None, observed: ObservedUnit | None) -> None:
+    def _warn_about_late_results(
+        self, earlier: Iterable[DeadRunEntry], key: str | None, observed: ObservedUnit | None
+    ) -> None:
         for entry in earlier:
             decision = decide_import(entry, key, observed, is_outdated=self._is_outdated(entry))
             if decision.fate is ImportOutcome.LATE:
@@ -177,7 +182,7 @@ class Takeover(Struct, dict=True):
             return ImportedDocuments(document, self._uncertain_checkpoint(entry, decision.reason, observed))
         return ImportedDocuments(document, entry.checkpoint)
 
-    def _contested_documents(
+    def _documents_for_local_conflict(
         self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, observed: ObservedUnit | None
     ) -> ImportedDocuments:
         """Make a unit uncertain because a --local result contradicts the remote's. Prefer the remote's documents."""

@@ -1,0 +1,97 @@
+"""Build the commands that repeat or continue an environment's last reconcile, promotion or rollback.
+
+Suppose that `prod` was rolled back to A with --source. That records a `pause`, whose `restored_commit` is A. A plain
+reconcile would undo the rollback, so `continuing_command` returns `nyl reconcile -e prod --source A --no-destroy`.
+"""
+
+from collections.abc import Sequence
+
+from nyl.core.sentences import CommandLine, command
+from nyl.project.resources import Environment
+from nyl.state.model.snapshot import StateSnapshot
+
+
+def redeploy_command(environment: Environment, snapshot: StateSnapshot) -> CommandLine | None:
+    """Return the command that promotes the same commit again, or None if the environment's source is not promoted.
+
+    Without --revision, `nyl promote` would select the newest commit that qualifies.
+    """
+    path = environment.source.promotion_path
+    if not path:
+        return None
+    record = snapshot.promotions.get(path)
+    return command("promote", path=path, revision=record.source_commit[:12] if record else None)
+
+
+def is_rolled_back(snapshot: StateSnapshot) -> bool:
+    """Return whether a rollback is in effect, with --source or as a promotion."""
+    return snapshot.pause is not None or any(record.rollback for record in snapshot.promotions.values())
+
+
+def continuing_command(snapshot: StateSnapshot) -> CommandLine:
+    """Return the reconcile that continues the last one, without undoing a rollback or allowing its deletions."""
+    reconcile = command("reconcile", snapshot.environment)
+    if pause := snapshot.pause:
+        if pause.current_commit is not None:
+            return reconcile.with_options(source=pause.current_commit, no_destroy=True)
+        # After a rollback with --unit, no commit is current for all units. The state does not record the selection.
+        return reconcile.with_options(source=pause.restored_commit, unit="<unit>", no_destroy=True)
+    if override := snapshot.override:
+        return reconcile.with_options(source=override.source_commit, unit="<unit>" if override.partial else None)
+    return reconcile.with_options(no_destroy=is_rolled_back(snapshot))
+
+
+def rollback_range(restored: str | None, undone: str) -> str:
+    """Return `GOOD..BAD` for `nyl rollback --revision`, which restores GOOD only while one of the two is deployed.
+
+    A printed command therefore cannot undo a later fix. Without `restored`, the rollback chooses the commit.
+    `restored` is not abbreviated, because a shallow clone can fetch a commit only by its full ID.
+    """
+    return f"{restored or ''}..{undone[:12]}"
+
+
+def with_expiring_promotions(steps: Sequence[CommandLine], sequence: int) -> tuple[CommandLine, ...]:
+    """Make the `nyl promote` commands among `steps` fail if another promotion, which may be the fix, comes first.
+
+    Promotions are numbered, and `sequence` is the number of the newest one.
+    """
+    expiring = []
+    for step in steps:
+        if step.name == "promote":
+            sequence += 1
+            expiring.append(step.with_options(expect_sequence=str(sequence)))
+        else:
+            expiring.append(step)
+    return tuple(expiring)
+
+
+def started_rollback(snapshot: StateSnapshot) -> CommandLine | None:
+    """Return the command that finishes a started rollback of all units, or None if another version has followed.
+
+    The command gets a `rollback_range`. If the environment is already at the restored commit, that is `GOOD..GOOD`.
+    """
+    # A rollback with --source records a pause. After --unit or a hotfix, its current commit is not the restored one.
+    pause = snapshot.pause
+    if pause is not None and pause.current_commit == pause.restored_commit:
+        revision = rollback_range(pause.restored_commit, pause.restored_commit)
+        return command("rollback", snapshot.environment).with_options(revision=revision)
+    return _started_rollback_by_promotion(snapshot)
+
+
+def _started_rollback_by_promotion(snapshot: StateSnapshot) -> CommandLine | None:
+    """Return the same command for a rollback that was recorded as a promotion, and not as a pause."""
+    rollback = command("rollback", snapshot.environment)
+    record = snapshot.environment_record
+    if record is None or snapshot.override is not None:
+        return None
+    for promotion in snapshot.promotions.values():
+        restores_earlier_version = promotion.pauses  # Such a rollback pauses the promotions through its path.
+        if not restores_earlier_version:
+            continue
+        awaits_reconcile = promotion.sequence > (record.applied_promotion_sequence or 0)
+        if awaits_reconcile:
+            # Leave GOOD to the rollback, because a promotion of values alone does not give the commit to restore.
+            return rollback.with_options(revision=rollback_range(None, record.source_commit))
+        if promotion.source_commit == record.source_commit:
+            return rollback.with_options(revision=rollback_range(record.source_commit, record.source_commit))
+    return None
