@@ -34,9 +34,7 @@ from nyl.units.terraform.analysis.configuration import UNKNOWN, Module, is_local
 from nyl.units.terraform.analysis.evaluation import Frame, Scope
 from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.syntax import HclBlock
-from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
-from nyl.units.terraform.analysis.terragrunt.state import generated_backends
-from nyl.units.terraform.analysis.values import ANY, CLONE, Value, either, is_known, options, text
+from nyl.units.terraform.analysis.values import CLONE, Value, is_known, options, text
 from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
 from nyl.units.terraform.state_names import state_name
 
@@ -260,84 +258,3 @@ def _local_path(settings: Mapping[str, Any], workspace: str) -> str:
     if workspace == "default":
         return text(settings.get("path", "terraform.tfstate"))
     return f"{text(settings.get('workspace_dir', 'terraform.tfstate.d'))}/{workspace}/terraform.tfstate"
-
-
-class WrappedModule(RootModule):
-    """The local module of the Terragrunt unit in `directory`, with the inputs and backend that Terragrunt gives it.
-
-    `config` is `terragrunt.hcl` with its includes. `config.blocks("generate")` returns a pair `(location, get)` for
-    each `generate` block, and `get("path")` evaluates that block's `path`. `config.blocks()` does so for whole files.
-    """
-
-    def __init__(
-        self,
-        tree: SourceTree,
-        directory: str,
-        program: str,
-        spec: Mapping[str, Any],
-        folder: str = "",
-        project_tree: SourceTree | None = None,
-    ) -> None:
-        get_env = RootVariables(spec, var_files=()).environment  # looks up a variable in `spec.env`
-        self.config = TerragruntConfig(tree, directory, get_env).evaluate()
-        # The module is in `terraform.source`. If that is remote or unknown, the unit's directory takes its place.
-        local_paths = (source[len(f"{CLONE}/") :] for source in self.config.sources if _is_in_repository(source))
-        module_directory = tree.resolve(next(local_paths, directory)).path or directory
-        # Terragrunt copies the unit's files, such as `terraform.tfvars`, into the module.
-        self._unit_var_files = RootVariables({}, [(tree, path) for path in automatic_var_files(tree, directory)])
-        super().__init__(tree, module_directory, program, spec, folder, project_tree)
-
-    @property
-    def is_readable(self) -> bool:
-        """False if Terragrunt's `source` is remote, or if only Terragrunt can determine it."""
-        return all(map(_is_in_repository, self.config.sources))
-
-    def _value(self, name: str, default: Value) -> Value:
-        """Return the value of an input variable, applying its sources from the lowest precedence to the highest."""
-        value = default
-        if self.config.unread:  # a Terragrunt file that nyl cannot find or parse may set any input
-            value = either([value, ANY])
-        for _, get in self.config.blocks():  # the `inputs` of the includes, and then those of `terragrunt.hcl`
-            value = either(_terragrunt_input(inputs, name, value) for inputs in options(get("inputs") or {}))
-        if self._may_set_any_variable:
-            value = either([value, ANY])
-        value = self._unit_var_files.value(name, value)
-        return super()._value(name, value)  # the module's own variable files, and the spec
-
-    def is_assigned(self, name: str) -> bool:
-        """Also count a variable file next to `terragrunt.hcl`, but not `inputs`, which `TF_VAR_x` can override."""
-        return super().is_assigned(name) or UNKNOWN not in options(self._unit_var_files.value(name, UNKNOWN))
-
-    @cached_property
-    def _may_set_any_variable(self) -> bool:
-        """Whether `extra_arguments` or a generated variable file may set any variable."""
-        for _, get in self.config.blocks("terraform", "extra_arguments"):
-            if get("required_var_files") or get("optional_var_files"):
-                return True
-            names = list(get("env_vars")) if isinstance(get("env_vars"), dict) else []
-            words = (*strings(get("arguments")), *names)
-            if any(word.startswith(("-var", "TF_VAR_", ANY)) for word in words):
-                return True
-        return any(".tfvars" in path for _, get in self.config.blocks("generate") for path in strings(get("path")))
-
-    @property
-    def backend_state(self) -> str | None:
-        """The location of the state according to `remote_state`, a generated backend block, or the module."""
-        # Each backend is a type and its settings. `config.backend` is `remote_state`, with an empty type if unknown.
-        generated = (each for _, get in self.config.blocks("generate") for each in generated_backends(get("contents")))
-        for kind, settings in (self.config.backend, *generated):
-            if kind:
-                return self._state_name(kind, {**self.backend_settings, **settings}, self._variables.workspace)
-        return super().backend_state
-
-
-def _is_in_repository(source: str) -> bool:
-    return source.startswith(CLONE) and is_known(source)
-
-
-def _terragrunt_input(inputs: Value, name: str, default: Value) -> Value:
-    """Return the value that Terragrunt's `inputs` give a variable. A key that is not known may be that variable."""
-    if not isinstance(inputs, dict):
-        return ANY
-    are_names_known = all(map(is_known, inputs))
-    return inputs.get(name, default if are_names_known else ANY)

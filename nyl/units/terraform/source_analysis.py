@@ -80,7 +80,8 @@ def _module_facts(spec: Mapping[str, Any], program: str, directory: UnitDirector
 
 
 def _evaluate_module(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> dict[str, Any]:
-    from nyl.units.terraform.root_module import RootModule, WrappedModule
+    from nyl.units.terraform.root_module import RootModule
+    from nyl.units.terraform.terragrunt.wrapped_module import WrappedModule
 
     module_class = WrappedModule if spec.get("terragrunt") else RootModule
     project = directory.project

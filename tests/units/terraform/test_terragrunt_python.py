@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from nyl.units.terraform.terragrunt import relay
-from nyl.units.terraform.terragrunt.session import install_python
+from nyl.units.terraform.terragrunt.relay_installation import install_python
 from tests.units.terraform.modules import LOCAL, SIZED
 from tests.units.terraform.test_terragrunt import Terragrunt, terraform
 

@@ -18,10 +18,6 @@ that Terragrunt gave it last. They trigger no hooks and read no dependencies.
 import json
 import os
 import re
-import shlex
-import shutil
-import sys
-import sysconfig
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise
@@ -52,6 +48,7 @@ from nyl.units.terraform.terragrunt.checks import (
 )
 from nyl.units.terraform.terragrunt.errors import ERROR_STARTS, dependency_error, is_missing_output
 from nyl.units.terraform.terragrunt.mocks import MockFiles
+from nyl.units.terraform.terragrunt.relay_installation import install_python
 from nyl.units.withheld import STOPPING, options_in
 
 _PYTHON = "nyl-python"
@@ -352,35 +349,6 @@ def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path
     if not (block and block["if"] and lists_action(block["actions"] or (), command)):
         return None
     return Exclusion("an `exclude` block", bool(block.get("exclude_dependencies")))
-
-
-def install_python(command: Path) -> None:
-    """Create a command that starts nyl's interpreter in a unit's environment. Raises OSError."""
-    python = os.path.realpath(sys.executable)
-    libraries = _moved_libraries()
-    bash = shutil.which("bash", path=os.defpath)
-    if libraries is None or bash is None:
-        command.symlink_to(python)
-        return
-    # A moved Python needs LD_LIBRARY_PATH. The script saves the unit's value, which the relay restores.
-    # Unlike sh, Bash keeps variables with a hyphen in their name. With -p, it ignores BASH_ENV.
-    script = (
-        f"#!{bash} -p\n"
-        f'export {relay.UNIT_LIBRARY_PATH}="${{LD_LIBRARY_PATH+=$LD_LIBRARY_PATH}}"\n'
-        f'export LD_LIBRARY_PATH={shlex.quote(str(libraries))}"${{LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}}"\n'
-        f'exec {shlex.quote(python)} "$@"\n'
-    )
-    command.write_bytes(os.fsencode(script))
-    command.chmod(0o700)
-
-
-def _moved_libraries() -> Path | None:
-    """Return libpython's directory if Python was moved after its build, as by setup-python on a self-hosted runner."""
-    libraries = Path(sys.base_prefix, "lib").resolve()
-    built_for = Path(sysconfig.get_config_var("LIBDIR") or libraries).resolve()
-    if libraries != built_for and any(libraries.glob("libpython*.so*")):
-        return libraries
-    return None
 
 
 def _before_any_effect(message: str) -> TerraformError:
