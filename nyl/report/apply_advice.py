@@ -29,7 +29,7 @@ def apply_advice(sections: Sequence[EnvironmentReport], command: str, line: str)
     full_line = " ".join([line, *destruction_options])
     full_approvals = list(_approvals(sections, approval_argument))
     if _NO_DESTROY not in destruction_options:
-        return _run_advice(full_line, full_approvals)
+        return _single_command_advice(full_line, full_approvals)
     # --no-destroy also stops the deletions that the plan shows, so these need approvals.
     full_approvals += _approvals(sections, _deletion_approval)
     safe_line = f"{line} {_NO_DESTROY}"
@@ -44,14 +44,14 @@ def apply_advice(sections: Sequence[EnvironmentReport], command: str, line: str)
         advice = _command_block(f"To {action}, but stop before each deletion, run:", safe_line, safe_approvals)
         advice += _command_block("To apply the whole plan, run:", full_line, full_approvals)
     else:
-        advice = _run_advice(full_line, full_approvals)
+        advice = _single_command_advice(full_line, full_approvals)
     if provisional := enumerated(_provisional_deletions(sections)):
         note = f"The deletions in {provisional} are provisional, so the run shows them again and waits for approval."
         advice += "".join(f"{each}\n" for each in wrapped(note))
     return advice
 
 
-def _run_advice(line: str, approvals: Sequence[str]) -> str:
+def _single_command_advice(line: str, approvals: Sequence[str]) -> str:
     if approvals:
         return _command_block("To approve and apply it, run:", line, approvals)
     return "".join(f"{each}\n" for each in wrapped(f"Run `{line}` to apply it."))
@@ -113,8 +113,8 @@ def _approval_without_deletions(unit: UnitReport) -> str | None:
 
 def _deletion_approval(unit: UnitReport) -> str | None:
     """Return the value of --approve that lets a unit's deletions pass --no-destroy, unless its plan is provisional."""
-    is_complete = unit.verdict is Action.EXECUTE and unit.forecast is None
-    if is_complete and unit.shown_digest and _loses_resources(unit):
+    has_final_plan = unit.verdict is Action.EXECUTE and unit.forecast is None
+    if has_final_plan and unit.shown_digest and _loses_resources(unit):
         return f"{unit.unit}={unit.shown_digest}"
     return None
 

@@ -155,9 +155,9 @@ def _has_news(document: Mapping[str, Any]) -> bool:
     sections = document["environments"].values()
     if any(section.get("specChanges") for section in sections):  # a unit was edited, but does not need to run
         return True
-    recurring = [problem for section in sections if section.get("sameAsBase") for problem in section["diagnostics"]]
+    same_as_base = [problem for section in sections if section.get("sameAsBase") for problem in section["diagnostics"]]
     not_on_base = (problem for problem in document["diagnostics"] if not problem.get("onBase"))
-    if any(problem not in recurring for problem in not_on_base):
+    if any(problem not in same_as_base for problem in not_on_base):
         return True
     # Ignore `stateChanges`. In an environment that others promote from, every new commit changes the state.
     return any(_has_unit_work(section) for section in sections if not section.get("sameAsBase"))

@@ -5,7 +5,7 @@
 `attention_items` collects the items from each environment's `section` of the report, and `without_excess` limits them.
 
 The page may be published, and a diagnostic can quote tool output, source lines and resolved values. An item therefore
-shows the documented meaning and remedy of the diagnostic's code, unless `_SAFE_MESSAGES` or `_SAFE_FIXES` has the code.
+shows the documented meaning and remedy of the diagnostic's code, unless that code is listed as safe.
 """
 
 import json
@@ -39,7 +39,7 @@ from nyl.report.facts import SHORT_ID_LENGTH, pending_state, person
 from nyl.report.html.tones import Tone, diagnostic_status, tone_of
 from nyl.report.notes import Medium, row_notes
 
-_MAX_SIMILAR = 25
+_MAX_ITEMS_PER_LABEL = 25
 _MAX_NAMES = 5
 _UNIT_MESSAGES = {
     Code.UNIT_FAILED: "The last execution failed",
@@ -103,9 +103,9 @@ def without_excess(items: Iterable[Item]) -> Iterator[Item]:
     for item in items:
         groups[item.tone, item.label, item.environment].append(item)
     for (tone, label, environment), group in groups.items():
-        yield from group[:_MAX_SIMILAR]
-        if len(group) > _MAX_SIMILAR:
-            message = f"{len(group) - _MAX_SIMILAR} more of this kind"
+        yield from group[:_MAX_ITEMS_PER_LABEL]
+        if len(group) > _MAX_ITEMS_PER_LABEL:
+            message = f"{len(group) - _MAX_ITEMS_PER_LABEL} more of this kind"
             yield Item(
                 tone, label, environment, "", message, Sentence("list all with ", command("status", environment))
             )
@@ -201,13 +201,13 @@ def _attestation_items(
     """Yield the failed and pending attestations of `unit`, or those of the whole environment if `unit` is ''."""
     environment = section.environment
     # The page may be older than the deployment, so the command attests only the commit that it shows.
-    result = f"--result pass --expect-revision {(section.source or '')[:12]}"
+    pass_options = f"--result pass --expect-revision {(section.source or '')[:12]}"
     scope = f"-e {environment}" + (f" --unit {unit}" if unit else "")
     for attestation in attestations:
         name = attestation.name
-        uses_nyl_attest = attestation.external or not unit
+        uses_nyl_attest = attestation.external or not unit  # otherwise, the unit's driver runs the test
         if uses_nyl_attest:
-            retest = f"`nyl attest {scope} --name {name} {result}`"
+            retest = f"`nyl attest {scope} --name {name} {pass_options}`"
         else:
             retest = driver_retest_commands(
                 environment, unit, verifiable=attestation.verifiable, needs_approval=attestation.needs_approval

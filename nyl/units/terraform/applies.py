@@ -1,8 +1,8 @@
 """Apply a saved Terraform or OpenTofu plan, and decide whether a failed apply can be retried.
 
 `run_apply` runs the tool, and collects what it reports in `ApplyMessages`. A teardown calls it through `apply_plan`.
-An execution calls it through `apply_and_claim`, which also updates the unit's claim on the state. The claim records the
-state's `lineage` (its ID) and `serial` (its version). nyl predicts both if it can, which saves reading the new state.
+An execution calls it through `apply_and_claim`, which also records the new state's `lineage` (its ID) and `serial`
+(its version) in the unit's claim. nyl predicts both if it can, which saves reading the new state.
 
 Two failures need a person, so nyl does not retry them:
 
@@ -23,7 +23,7 @@ from msgspec import Struct
 from nyl.core.text import abridged, enumerated
 from nyl.core.tool_result import ToolResult
 from nyl.units.context import UnitContext
-from nyl.units.outcomes import FailureCategory
+from nyl.units.outcomes import FailureCategory, ResourceChange
 from nyl.units.terraform.actions import skipped_by_retry
 from nyl.units.terraform.apply_output import ApplyMessages
 from nyl.units.terraform.binary import release
@@ -50,7 +50,7 @@ from nyl.units.terraform.workdir import Workdir
 _ACTION_COUNT = re.compile(rb"^Plan: .* Actions: \d+ to invoke", re.MULTILINE)
 """Matches the summary of a plan that invokes `action` blocks."""
 _MAX_SUMMARY_CHARACTERS = 300
-_SNAPSHOT_SECONDS = 20
+_INTERMEDIATE_STATE_SECONDS = 20
 """An apply that takes longer also saves intermediate states, and each raises the serial."""
 
 
@@ -91,10 +91,8 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
         _check_safe_to_retry(workdir, plan, messages, interruption)
         raise
     finally:
-        # Report what was destroyed, even after a failure. `with_routine` marks the replacements that count as updates.
-        if isinstance(workdir.context, UnitContext):
-            destroyed = messages.destroyed(plan.printed or b"")
-            workdir.context.destroyed += with_routine(destroyed, routine_types(workdir.unit.spec))
+        if isinstance(workdir.context, UnitContext):  # Report what was destroyed, even after a failure.
+            workdir.context.destroyed += _destroyed(workdir, plan, messages)
     if result.exit_code != 0:
         _raise_apply_failure(workdir, plan, messages, result)
     # Terraform also exits with 0 if a signal stops its last action.
@@ -110,10 +108,10 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
     # Print the outputs later: one may be a copy of a value that only the new state marks as sensitive.
     held_outputs = HeldOutput(workdir.context)
     started = time.monotonic()
-    with claiming_new_state(workdir) as on_failure:
+    with claiming_new_state(workdir) as claim_on_failure:
         messages = run_apply(workdir, plan, version, held_outputs)
         predicted = _predicted_lineage_and_serial(plan, messages, time.monotonic() - started)
-        on_failure.pop_all()  # The apply succeeded, so `claim_new_state` is called below instead.
+        claim_on_failure.pop_all()  # The apply succeeded, so `claim_new_state` is called below instead.
     # Without a prediction, this reads the state and masks its sensitive values. Then the outputs can be printed.
     new_state = claim_new_state(workdir, predicted)
     held_outputs.release()
@@ -137,6 +135,7 @@ def _predicted_lineage_and_serial(plan: SavedPlan, messages: ApplyMessages, seco
     its refresh found changes.
     """
     prior = plan.prior_state
+    # A state that was read from the backend may have changed since, unlike the copy in the plan file.
     if prior is None or not plan.is_state_from_file or not prior.lineage:
         return None
     if plan.is_empty:
@@ -147,15 +146,20 @@ def _predicted_lineage_and_serial(plan: SavedPlan, messages: ApplyMessages, seco
         return None
     # New sensitive values can be masked only by reading them from the state.
     may_need_masks = plan.printed is None or may_generate_sensitive_values(plan.printed)
-    if may_need_masks or seconds >= _SNAPSHOT_SECONDS:
+    if may_need_masks or seconds >= _INTERMEDIATE_STATE_SECONDS:
         return None
     return {"lineage": prior.lineage, "serial": prior.serial + 1} if messages.proves_change_of(prior) else None
+
+
+def _destroyed(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages) -> tuple[ResourceChange, ...]:
+    """Return the completed deletions and replacements, and mark the replacements that count as updates."""
+    return with_routine(messages.destroyed(plan.printed or b""), routine_types(workdir.unit.spec))
 
 
 def _is_known_to_keep_resources(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages) -> bool:
     if plan.prior_state is None or not messages.is_complete:
         return False
-    destroyed = with_routine(messages.destroyed(plan.printed or b""), routine_types(workdir.unit.spec))
+    destroyed = _destroyed(workdir, plan, messages)
     return keeps_resources([*destroyed, *messages.created(), *messages.moved], plan.prior_state.addresses)
 
 
@@ -168,7 +172,7 @@ def _is_known_to_keep_outputs(before: PriorState | None, outputs: Mapping[str, A
 def _removes_output(plan: SavedPlan, messages: ApplyMessages, outputs: Mapping[str, Any] | None) -> bool:
     if plan.prior_state is None or outputs is None:
         return False
-    # Not every lost key counts: if a resource was deleted too, `stops_readers` counts only a whole removed output.
+    # If a resource was deleted too, only a whole removed output counts, so that readers stop using that resource.
     return stops_readers(output_losses(plan.prior_state.outputs, outputs), messages.destroyed(plan.printed or b""))
 
 
@@ -219,7 +223,7 @@ def _failed_action_error(workdir: Workdir, messages: ApplyMessages) -> Terraform
     address, error = next(iter(messages.actions.errors.items()))
     masked = workdir.context.readable(error.encode(errors="backslashreplace"))
     # Keep only the first line: this message is stored in Git, and later lines can have a command's arguments.
-    # `run_apply` puts the whole error in the detail, which is not stored.
+    # `_raise_apply_failure` puts the whole error in the detail, which is not stored.
     summary = masked.partition("\n")[0].removesuffix(".")
     return TerraformError(f"`{address}` failed: {abridged(summary, _MAX_SUMMARY_CHARACTERS)}")
 

@@ -36,13 +36,14 @@ class ApplyMessages:
     def __init__(self, held: HeldOutput | None = None) -> None:
         self._held = held
         self._outputs: Mapping[str, Any] = {}
-        self._hides_outputs = False
+        self._lacks_output_values = False
         self._is_supported_format = True
         self._message_types: set[str] = set()
         self._errors: list[str] = []
         self._completed: list[tuple[str, str]] = []
         """Each completed change, such as `("create", "aws_vpc.main")`."""
         self._written_ids: set[str] = set()
+        """The `id` attribute of each resource that was created or updated."""
         self.creations: dict[str, str | None] = {}
         """The ID of each new object by address: '' if it has none, and None if its creation did not finish."""
         self.backend_error = ""
@@ -142,7 +143,7 @@ class ApplyMessages:
     @property
     def all_outputs(self) -> Mapping[str, Any] | None:
         """The module's outputs after the apply, or None if the messages do not have every value."""
-        return self._outputs if self._is_supported_format and not self._hides_outputs else None
+        return self._outputs if self._is_supported_format and not self._lacks_output_values else None
 
     def _note_progress(self, kind: str, message: Mapping[str, Any]) -> None:
         hook = message.get("hook", {})  # has the details of a progress message
@@ -157,8 +158,8 @@ class ApplyMessages:
         self.actions.note(kind, hook)
 
     def _note_outputs(self, outputs: Mapping[str, Any]) -> str | None:
-        self._outputs = {name: output["value"] for name, output in outputs.items() if _is_public(output)}
-        self._hides_outputs = self._outputs.keys() != outputs.keys()
+        self._outputs = {name: output["value"] for name, output in outputs.items() if _has_public_value(output)}
+        self._lacks_output_values = self._outputs.keys() != outputs.keys()
         text = "\n".join(["", "Outputs:", "", *_output_lines(outputs)])
         return self._held.hold(text.encode(errors="replace")) if self._held else text
 
@@ -177,13 +178,13 @@ class ApplyMessages:
             self.creations[hook["resource"]["addr"]] = hook.get("id_value", "") if is_complete else None
 
 
-def _is_public(output: Mapping[str, Any]) -> bool:
+def _has_public_value(output: Mapping[str, Any]) -> bool:
     return "value" in output and not output.get("sensitive")
 
 
 def _output_lines(outputs: Mapping[str, Any]) -> Iterator[str]:
     for name, output in sorted(outputs.items()):
-        yield f"{name} = {_json(output['value']) if _is_public(output) else '<sensitive>'}"
+        yield f"{name} = {_json(output['value']) if _has_public_value(output) else '<sensitive>'}"
 
 
 def _json(value: Any) -> str:

@@ -7,7 +7,7 @@
 3. A version file, such as `.terraform-version`.
 
 `find_binary` then searches PATH and the version managers' directories. Without a version, the unit runs the one that a
-shell would run. There are three kinds of executable, and a `native` one is any that is not a script:
+shell would run. There are three kinds of executable:
 
     Executable                    is_script    Binary.is_direct
     Terraform's own release       no           yes
@@ -54,7 +54,7 @@ Above the memory limit Go collects as often as necessary, so large plans need no
 _PARSED_COMMANDS = ("version", "show", "output", "workspace_list", "state_pull")
 NO_EXTRA_ARGUMENTS = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PARSED_COMMANDS}}
 """Environment variables for nyl's own queries, whose output it parses."""
-_VERSION_FIELD = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
+_VERSION_IN_JSON = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
 _MAIN_PACKAGE = {
     "terraform": "github.com/hashicorp/terraform",
     "tofu": "github.com/opentofu/opentofu/cmd/tofu",
@@ -133,25 +133,25 @@ def select_binary(
 def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None = None) -> Binary:
     """Select `spec.version`, or else the version that a shell would run in the module directory. Raises TerraformError.
 
-    If the first executable on PATH is a script, it may alter output and exit codes. A native executable later on PATH
-    is therefore used instead, provided that both report the same version.
+    If the first executable on PATH is a script, it may alter output and exit codes. A compiled executable later on
+    PATH is therefore used instead, provided that both report the same version.
     """
     paths = list(_on_path(program, context.variables))
-    native = next((path for path in paths if not is_script(path)), None)
+    compiled = next((path for path in paths if not is_script(path)), None)
     if "version" in unit.spec:
-        return _binary_with_spec_version(program, [native, *paths] if native else paths, unit, context, folder)
+        return _binary_with_spec_version(program, [compiled, *paths] if compiled else paths, unit, context, folder)
     if not paths:
         raise TerraformError(
             f"{program} {NOT_ON_PATH}; install it, or add its directory to PATH", FailureCategory.START
         )
     first = Binary(program, paths[0])
-    if native == first.path:
+    if compiled == first.path:
         return first
-    if native is not None:  # `first` is a script
-        script_version = _VERSION_FIELD.search(_version_output(first, unit, context, folder))
-        native_version = query_version(Binary(program, native), unit, context, folder)
-        if script_version and script_version[1].decode() == native_version:
-            return Binary(program, native, native_version)
+    if compiled is not None:  # `first` is a script
+        script_version = _VERSION_IN_JSON.search(_version_output(first, unit, context, folder))
+        compiled_version = query_version(Binary(program, compiled), unit, context, folder)
+        if script_version and script_version[1].decode() == compiled_version:
+            return Binary(program, compiled, compiled_version)
     return Binary(program, first.path, query_version(first, unit, context, folder))
 
 
@@ -234,7 +234,7 @@ def is_script(path: Path) -> bool:
 def query_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
     """Return the tool's version in the module directory. Raises TerraformError.
 
-    A shim's version is not cached: those of mise and tenv are native executables that select a version by directory.
+    A shim's version is not cached: those of mise and tenv are not scripts, but select a version by directory.
     """
     if not binary.is_direct:
         return _uncached_version(binary, unit, context, folder)
@@ -257,7 +257,7 @@ def version_cache_file(binary: Binary, context: ExecutionContext) -> Path:
 def planned_by(file: Path) -> str | None:
     """Return the version that wrote a plan file, or None if the file is missing, encrypted or from a prerelease."""
     with suppress(OSError, BadZipFile, KeyError, zlib.error), ZipFile(file) as plan, plan.open("tfstate") as state:
-        match = _VERSION_FIELD.search(state.read(256))
+        match = _VERSION_IN_JSON.search(state.read(256))
         # The state omits a suffix such as `-beta1`, so require the same version in field 14 of `tfplan`, a Protocol
         # Buffers message. A string field is encoded as its tag (`number << 3 | 2`), its length and its text.
         if match and bytes([14 << 3 | 2, len(match[1])]) + match[1] in plan.read("tfplan"):
@@ -286,18 +286,19 @@ def _binary_with_spec_version(
     variables = {**runner_variables, **context.variables}
     found: dict[Path, str] = {}  # describes each other executable for the error message
     for path in chain(on_path, installed_versions(program, wanted, variables)):
-        if _with_resolved_directory(path) in found:
+        real_path = _with_resolved_directory(path)
+        if real_path in found:
             continue
         try:
             version = query_version(Binary(program, path), unit, context, folder)
         except TerraformError as error:  # a shim fails if no version is selected, although the wanted one may exist
             if not error.is_unusable_tool:
                 raise
-            found[_with_resolved_directory(path)] = f"an unusable executable ({error})"
+            found[real_path] = f"an unusable executable ({error})"
             continue
         if version == wanted:
             return Binary(program, path, version)
-        found[_with_resolved_directory(path)] = f"{path} ({version})"
+        found[real_path] = f"{path} ({version})"
     for path in installed_versions(program, _ANY_VERSION, variables):
         found.setdefault(_with_resolved_directory(path), str(path))
     reason = _missing_version_message(

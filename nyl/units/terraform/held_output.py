@@ -6,9 +6,12 @@
     mask_plan(workdir, plan)
     held.release()
 
-Standard output goes through `after_progress`, which prints the progress messages, and holds the rest in `data` until
-`release`. An apply calls `hold` directly, for its outputs. Standard error is held until `release_errors`. For that,
-both context managers replace the context's `sink`, the function that prints a line.
+Each stream is held separately:
+
+    standard output    by `after_progress` in a plan, or `hold` in an apply, until `release`
+    standard error     by either context manager, which replaces the context's `sink`, until `release_errors`
+
+The `sink` is the function that prints a line. A `Transcript` masks bytes, and passes them to a sink as lines.
 """
 
 import re
@@ -42,7 +45,7 @@ class HeldOutput:
         self._context = context
         self.data = bytearray()
         self._held_errors: list[str] = []
-        self._progress: Transcript | None = None
+        self._early_progress: Transcript | None = None
         """Inside `before_state_is_masked`, prints the progress messages, which the context's `sink` would hold."""
         self._printer: LastLines | None = None
         """Prints lines to the original `sink`, and remembers the last ones for the command's result."""
@@ -62,12 +65,12 @@ class HeldOutput:
         """Return a line of `plan` to print now, or None. The progress messages end at the first blank line."""
         if self.data or not line.strip():
             return self.hold(line)
-        if self._progress is None:  # The state is masked already, so the message can keep its IDs.
+        if self._early_progress is None:  # The state is masked already, so the message can keep its IDs.
             return line.decode(errors="replace")
         message = _INSTANCE_KEY.sub(b"[...]", line)
         if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # the ID continues on the next line
             return self.hold(line)
-        self._progress.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
+        self._early_progress.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
         return None
 
     @contextmanager
@@ -78,7 +81,7 @@ class HeldOutput:
         sink = context.sink
         self._printer = LastLines(context.sink)
         context.sink = self._held_errors.append
-        self._progress = Transcript(self._printer, context.masker)
+        self._early_progress = Transcript(self._printer, context.masker)
         try:
             yield
         except TerraformError:
@@ -88,7 +91,7 @@ class HeldOutput:
             raise
         finally:
             context.sink = sink
-            self._progress = None
+            self._early_progress = None
 
     @contextmanager
     def from_first_error(self) -> Iterator[None]:
@@ -101,31 +104,32 @@ class HeldOutput:
             yield
             return
         sink = context.sink
-        shown = self._printer = LastLines(sink)
+        printer = self._printer = LastLines(sink)
 
         def keep_errors(line: str) -> None:
             if self._held_errors or "Error: " in line:
                 self._held_errors.append(line)
             else:
-                shown(line)
+                printer(line)
 
         context.sink = keep_errors
         try:
             yield
         except TerraformError:
-            self._show_errors(shown, context.masker)
+            self._print_held_errors(printer, context.masker)
             raise
         finally:
             context.sink = sink
 
     def release_errors(self, result: ToolResult) -> ToolResult:
         """Show the errors that were kept, and return the result with its last lines masked again."""
-        shown = self._printer
-        if shown is None or not isinstance(self._context, UnitContext):
+        printer = self._printer
+        if printer is None or not isinstance(self._context, UnitContext):
             return result
-        self._show_errors(shown, self._context.masker)
-        shown.mask_again(self._context.masker)
-        return replace(result, last_line="".join(shown.lines[-1:]), last_lines=shown.lines, last_output=shown.text)
+        self._print_held_errors(printer, self._context.masker)
+        printer.mask_again(self._context.masker)
+        lines = printer.lines
+        return replace(result, last_line="".join(lines[-1:]), last_lines=lines, last_output=printer.text)
 
     def release(self) -> None:
         """Print the lines in `data`, masked, and clear it."""
@@ -133,7 +137,7 @@ class HeldOutput:
             _print_masked(without_release_metadata(bytes(self.data)), self._context.sink, self._context.masker)
         self.data.clear()
 
-    def _show_errors(self, sink: Sink, masker: Masker) -> None:
+    def _print_held_errors(self, sink: Sink, masker: Masker) -> None:
         errors = without_quoted_objects("".join(f"{line}\n" for line in self._held_errors))
         _print_masked(errors.encode(), sink, masker)
 

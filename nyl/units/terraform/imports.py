@@ -8,7 +8,7 @@ from typing import Any
 
 from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.text import enumerated
-from nyl.units.terraform.analysis.configuration import UNKNOWN, constant, parse_module
+from nyl.units.terraform.analysis.configuration import NOT_LITERAL, constant, parse_module
 from nyl.units.terraform.analysis.syntax import Expression, HclBlock
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.workdir import Workdir
@@ -44,8 +44,8 @@ def was_imported(resource: Mapping[str, Any], block: HclBlock) -> bool:
     target = block.attributes.get("to")
     if target is None or (resource["type"], resource["name"]) not in pairwise(_names(target)):
         return False
-    identifier = constant(block.attributes["id"]) if "id" in block.attributes else UNKNOWN
-    if identifier is UNKNOWN:
+    identifier = constant(block.attributes["id"]) if "id" in block.attributes else NOT_LITERAL
+    if identifier is NOT_LITERAL:
         return "for_each" not in block.attributes
     return bool(identifier == (resource["change"].get("before") or {}).get("id"))
 

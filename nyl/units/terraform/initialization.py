@@ -1,7 +1,11 @@
 """Run `init` in a unit's root module, and return the `Workdir` in which further commands run.
 
 `open_workdir` deletes the files that it generated on exit. `prepared` leaves them, for `nyl exec`. Both select the
-tool, Terraform or OpenTofu, and call `_run_init`, with or without Terragrunt.
+tool, Terraform or OpenTofu, and call `_run_init`, with or without Terragrunt. A failed `init` is repeated:
+
+    _init_in_either_workspace    in the unit's workspace, if the default one is unusable
+    _init_with_cache_fallback    with an empty plugin cache, after a checksum error
+    _run_init                    without the backend, if a plan cannot create the missing state
 
 In two cases, an override file replaces the backend with an empty local scratch state, and `workspace_exists` is False:
 
@@ -41,7 +45,7 @@ from nyl.units.terraform.workdir import INIT_ARGUMENTS, REAL_BACKEND_RECORD, Wor
 
 _MAX_SOCKET_DIRECTORY = 80
 """Providers listen on a Unix socket in TMPDIR, and a socket's whole path is limited to about 104 bytes."""
-_DATA = ".terraform"
+_DATA_DIR = ".terraform"
 """The default data directory. It is part of a downloaded module's `path.module`, which ends up in states."""
 _BACKEND_FILE = "nyl_backend.tf"
 _SCRATCH_FILE = "zz_nyl_override.tf"
@@ -88,7 +92,7 @@ def open_workdir(
     finally:
         with suppress(OSError):
             cleanup.close()
-        for name in (_DATA, *([".terragrunt-cache"] if unit.spec.get("terragrunt") else []), *generated):
+        for name in (_DATA_DIR, *([".terragrunt-cache"] if unit.spec.get("terragrunt") else []), *generated):
             with suppress(OSError):  # must not hide the result; the checkout is reset before its next use
                 remove(directory / name)
 
@@ -103,7 +107,7 @@ def as_committed(program: str, unit: ResolvedUnit, context: ExecutionContext) ->
     """Return a unit's module for reading its files. Its tool has not been selected, so it cannot run commands."""
     directory = context.located(unit.spec["source"]["path"], SOURCE)
     binary = Binary(program, Path(program))
-    return Workdir(unit, context, binary, directory, directory / _DATA, {}, _var_files(unit, context))
+    return Workdir(unit, context, binary, directory, directory / _DATA_DIR, {}, _var_files(unit, context))
 
 
 def with_workspace(workdir: Workdir) -> Workdir:
@@ -142,7 +146,7 @@ def _prepare(
     directory = Path(os.path.realpath(context.located(unit.spec["source"]["path"], SOURCE)))
     if not (unit.spec.get("terragrunt") or any(module_files(directory))):
         raise TerraformError("the directory in spec.source.path contains no .tf file", FailureCategory.START)
-    data = directory / _DATA
+    data = directory / _DATA_DIR
     if os.path.lexists(data):  # committed by accident; it would select someone's backend and workspace
         remove(data)
     unit, binary = select_binary(program, unit, context, directory)
@@ -162,9 +166,8 @@ def _prepare_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
     if how.purpose is Purpose.VALIDATE:
         return workdir
     locked_before_init = locked_providers(workdir.folder)
-    # The pg backend creates its schema during `init`, and PostgreSQL rejects concurrent attempts, so run one at a time.
     may_use_pg = any(b'"pg"' in text for text in workdir.module_texts.values())
-    workdir = _run_init(workdir, exclusive=may_use_pg, may_lack_state=how.may_lack_state)
+    workdir = _run_init(workdir, may_use_pg=may_use_pg, may_lack_state=how.may_lack_state)
     check_backend(workdir.backend, workdir.workspace, spec.get("backendType"))
     _warn_unpinned(workdir, locked_before_init)
     init_found_no_state = not workdir.workspace_exists
@@ -183,7 +186,8 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
     if how.purpose is Purpose.VALIDATE:
         return replace(workdir, terragrunt=session)
-    # A teardown ignores the deployed commit's `exclude` blocks in a preview, or if nyl has checked the newer ones.
+    # A teardown checks out the last deployed commit. Its `exclude` blocks do not count in a preview, or if nyl has
+    # already checked those of the current commit.
     obeys_exclusions = not isinstance(workdir.context, UnitContext) or workdir.context.obeys_exclusions
     if obeys_exclusions and how.purpose is not Purpose.INSPECT:
         session.check_not_excluded(how.purpose.value)
@@ -194,8 +198,8 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     # Do not assume an empty state if a hook runs after `init`: it may select another workspace, whose state exists.
     may_lack_state = how.may_lack_state and not session.may_have_hook_after_init
     workdir = replace(workdir, terragrunt=session)
-    backend_type = session.config.backend[0]  # for `pg`, see `_prepare_without_terragrunt`
-    workdir = _run_init(workdir, exclusive=backend_type == "pg", may_lack_state=may_lack_state)
+    backend_type, _ = session.config.backend
+    workdir = _run_init(workdir, may_use_pg=backend_type == "pg", may_lack_state=may_lack_state)
     if how.before_init is not None:
         how.before_init(workdir)
     if workdir.workspace_exists:
@@ -206,14 +210,16 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     return workdir
 
 
-def _run_init(workdir: Workdir, *, exclusive: bool, may_lack_state: bool) -> Workdir:
-    """Run `init` with the shared plugin cache. `exclusive` holds the cache's lock, so that other units wait.
+def _run_init(workdir: Workdir, *, may_use_pg: bool, may_lack_state: bool) -> Workdir:
+    """Run `init` with the shared plugin cache.
+
+    With `may_use_pg`, other units wait, because the pg backend cannot create its schema concurrently.
 
     If `may_lack_state` is set and the state cannot be created, the result has `workspace_exists=False`. The caller
     then sets up the scratch state.
     """
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
-    with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=exclusive, readonly=readonly) as variables:
+    with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=may_use_pg, readonly=readonly) as variables:
         workdir, result = _init_with_cache_fallback(workdir.with_variables(**variables))
         if may_lack_state and _failed_to_create_own_state(workdir, result):
             show_progress(workdir.context, "Planning with an empty state instead, which needs no write access.")
@@ -343,7 +349,7 @@ def _tool_variables(unit: ResolvedUnit, context: ExecutionContext) -> dict[str, 
     variables = {name: value for name, value in defaults.items() if name not in context.variables}
     if "workspace" in unit.spec:
         variables["TF_WORKSPACE"] = unit.spec["workspace"]
-    return {**variables, "TF_DATA_DIR": _DATA, "TF_IN_AUTOMATION": "1", "TF_INPUT": "0", "CHECKPOINT_DISABLE": "1"}
+    return {**variables, "TF_DATA_DIR": _DATA_DIR, "TF_IN_AUTOMATION": "1", "TF_INPUT": "0", "CHECKPOINT_DISABLE": "1"}
 
 
 def _var_files(unit: ResolvedUnit, context: ExecutionContext) -> tuple[Path, ...]:

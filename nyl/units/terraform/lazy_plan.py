@@ -2,10 +2,12 @@
 
 For example, `LazyPlan(workdir, make_plan(workdir)).confirm()` reads the plan only if an approval or policy needs it.
 
-A module's declarations are its outputs, its variables and the tool's version. The outputs and the version must
-match the unit's spec. `show` checks that, and so does `parsed_declarations`, which only reads the module's files.
-It returns None if only the tool can tell, as when a wrapper script on PATH runs the tool. `show` is then needed even
-if `saved.is_empty`, because the script may have rewritten the exit code of `plan`.
+Before an apply, the tool's version and the module's outputs must match the unit's spec. These *declarations*, which
+also include the variables, have three sources. Each checks them, and `checked_declarations` uses the first that works:
+
+    parsed_declarations    reads the module's files, unless the tool is a shim or a wrapper script
+    cached_declarations    has the result of an earlier `show`
+    show                   asks the tool
 """
 
 import time
@@ -46,7 +48,7 @@ class LazyPlan:
         if self._shown is None:
             self._shown = empty_plan(self.workdir, self.saved)  # None unless the result is known without `show -json`
         if self._shown is None:
-            self._shown = show_plan(self.workdir, self._with_document())
+            self._shown = show_plan(self.workdir, self._saved_with_json())
         return self._shown
 
     @property
@@ -83,7 +85,7 @@ class LazyPlan:
         change = self.show().change
         readable = self.workdir.context.readable
         destructions = tuple(readable(line.encode()).strip() for line in change.destructions)
-        document = b"" if self.saved.is_empty else self._with_document().json
+        document = b"" if self.saved.is_empty else self._saved_with_json().json
         planned = Planned(
             "",
             change.digest,
@@ -101,7 +103,7 @@ class LazyPlan:
         if "prepare" not in unit.spec:
             return planned
         # Two builds rarely produce the same bytes, so the digest covers only the plan's inputs and actions.
-        return without_built_values(planned, self._with_document().document, unit, self.workdir.context.execution_key)
+        return without_built_values(planned, self._saved_with_json().document, unit, self.workdir.context.execution_key)
 
     def text(self) -> str:
         """Return the human-readable plan."""
@@ -113,7 +115,7 @@ class LazyPlan:
 
         if not may_have_checks(self.workdir):
             return {}
-        return failed_checks(self._with_document().document, self.workdir.context.readable)
+        return failed_checks(self._saved_with_json().document, self.workdir.context.readable)
 
     def only_reruns_scripts(self) -> bool:
         """Return whether every plan would have these changes. This may plan again, which overwrites the plan file."""
@@ -123,10 +125,10 @@ class LazyPlan:
             time.sleep(1)  # Two plans in the same second would agree on a formatted time.
             return with_document(self.workdir, make_plan(self.workdir, lock=False)).document
 
-        return only_reruns_scripts(self.show().change.resources, self._with_document().document, plan_again)
+        return only_reruns_scripts(self.show().change.resources, self._saved_with_json().document, plan_again)
 
     def check_module(self) -> None:
-        """Raise TerraformError if the module's declarations do not match the unit. Either call checks that."""
+        """Raise TerraformError if the module's declarations do not match the unit. This does not use the cache."""
         if parsed_declarations(self.workdir) is None:
             self.show()
 
@@ -135,16 +137,16 @@ class LazyPlan:
         if is_preview(self.workdir.context) and not self.saved.is_empty and self.show().change.resources:
             from nyl.units.terraform.imports import refuse_imports
 
-            refuse_imports(self.workdir, self._with_document().document)
+            refuse_imports(self.workdir, self._saved_with_json().document)
 
     def check_withheld_inputs(self) -> None:
         """Raise TerraformError if a resource may be harmed because the unit does not receive a `TF_VAR_` variable."""
         if not self.saved.is_empty:
             check_withheld_inputs(
-                self.workdir, lambda: self.checked_declarations().variables, lambda: self._with_document().json
+                self.workdir, lambda: self.checked_declarations().variables, lambda: self._saved_with_json().json
             )
 
-    def _with_document(self) -> SavedPlan:
+    def _saved_with_json(self) -> SavedPlan:
         """Return the saved plan with the output of `show -json`, as text in `json` and parsed in `document`."""
         self.saved = with_document(self.workdir, self.saved)
         return self.saved
@@ -161,7 +163,7 @@ class LazyPlan:
         workdir = self.workdir
         if self._shown is None:
             declarations = parsed_declarations(workdir)
-            # An empty plan skips the cache, because `show` must confirm that no wrapper script has hidden its changes.
+            # A wrapper script may rewrite the exit code of `plan`, so only `show` can confirm that a plan is empty.
             if declarations is None and not self.saved.is_empty:
                 declarations = cached_declarations(workdir)
             if declarations is not None:

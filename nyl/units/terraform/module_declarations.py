@@ -38,10 +38,10 @@ def check_declarations(module: ModuleDeclarations, workdir: Workdir) -> None:
     """Raise TerraformError if the version or outputs do not match the unit, and warn of ignored variables."""
     unit = workdir.unit
     check_version(workdir.binary, module.version, unit)
-    unknown = sorted(set(unit.spec.get("variables", {})) - module.variables)
-    if unknown:
+    undeclared = sorted(set(unit.spec.get("variables", {})) - module.variables)
+    if undeclared:
         workdir.context.warn(
-            f"spec.variables sets variables that the module does not declare: {', '.join(unknown)}.",
+            f"spec.variables sets variables that the module does not declare: {', '.join(undeclared)}.",
             "check their spelling, declare them in the module, or remove them from spec.variables",
         )
     warn_withheld(workdir, module.variables)
@@ -56,8 +56,8 @@ def check_declarations(module: ModuleDeclarations, workdir: Workdir) -> None:
 
 def warn_withheld(workdir: Workdir, variables: Iterable[str]) -> None:
     """Warn about module variables whose TF_VAR_ value is set on the runner but not passed to the unit."""
-    unset = {f"TF_VAR_{name}" for name in variables if name not in workdir.unit.spec.get("variables", {})}
-    for name in sorted(unset & workdir.context.withheld):
+    not_in_spec = {f"TF_VAR_{name}" for name in variables if name not in workdir.unit.spec.get("variables", {})}
+    for name in sorted(not_in_spec & workdir.context.withheld):
         workdir.context.warn(
             f"The environment variable {name} is set, but is not passed to {workdir.binary.program}.",
             f"set the value in spec.variables, or add {name} to spec.env.passthrough",

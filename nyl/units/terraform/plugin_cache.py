@@ -56,11 +56,11 @@ def plugin_cache_for_init(
         packages = _packages(cache)
         # A provider version is *mismatched* if it is cached, but the lock file does not accept the cached package.
         mismatched = complete_lock_file(lock_file, configured_cache, archives, readonly=readonly)
-        cached = set(map(_without_platform, packages))
-        missing = {entry.name for entry in read_lock_file(lock_file)} - cached
+        cached_versions = set(map(_without_platform, packages))
+        missing = {entry.name for entry in read_lock_file(lock_file)} - cached_versions
         needs_download = missing or mismatched
-        keeps_lock = exclusive or unit_configures_cache or needs_download or not first_init_marker.exists()
-        if keeps_lock:
+        is_first_init = not first_init_marker.exists()
+        if exclusive or unit_configures_cache or needs_download or is_first_init:
             private = None
             if mismatched and not unit_configures_cache:
                 # `init` would overwrite a mismatched package that another unit may be running. Hide it from `init`.

@@ -5,18 +5,11 @@ Suppose that `app` has a `terraform_remote_state` block for the S3 backend of `n
     network.state          # "Terraform state s3(bucket=b, key=network)"
     app.remote_states()    # yields that same name, so `app` depends on `network`
 
-`WrappedModule` does the same for a module that Terragrunt runs.
-
 Terraform is not run, so the `Value` of an expression may be only partly known:
 
 * `ANY` represents an unknown value, or unknown text within a string. `is_known` accepts only strings without it.
 * `either([a, b])` is a value that may be `a` or `b`, and `options` lists these alternatives.
 * `CLONE` represents the absolute path of the repository root, as in `f"{CLONE}/modules/vpc"`.
-
-`UNKNOWN`, unlike `ANY`, is not a result of evaluation. It marks a missing value in two places:
-
-* A block's `settings` hold only constants, so `key = "${var.stage}.tfstate"` appears there as `UNKNOWN`.
-* A lookup such as `_value("region", UNKNOWN)` returns it as the default if nothing sets the variable.
 
 A `Scope` evaluates the expressions in one call of a module, so a module that is called twice has two scopes.
 """
@@ -30,12 +23,12 @@ from typing import Any
 from nyl.core.diagnostics import Location
 from nyl.units.inputs import DeclaredSource
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import UNKNOWN, Module, is_local_source, read_backend_files
+from nyl.units.terraform.analysis.configuration import NOT_LITERAL, Module, is_local_source, read_backend_files
 from nyl.units.terraform.analysis.evaluation import Frame, Scope
 from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.syntax import HclBlock
 from nyl.units.terraform.analysis.values import CLONE, Value, is_known, options, text
-from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
+from nyl.units.terraform.analysis.variables import UNSET, RootVariables, automatic_var_files
 from nyl.units.terraform.state_names import state_name
 
 
@@ -65,17 +58,16 @@ class RootModule:
         self.var_files = tuple(path for _, path in var_files)
         """The automatically loaded variable files, such as `terraform.tfvars`, and then `spec.varFiles`."""
         self._variables = RootVariables(spec, var_files)
-        """Looks up an input variable. `spec.variables` overrides the variable files, which override `TF_VAR_*`."""
         self.module = self._file_reads.module(directory)
         self._scope = Scope(self.module, self._value, self._variables.workspace, self._file_reads)
 
     def _value(self, name: str, default: Value) -> Value:
-        """Return the value of an input variable. `WrappedModule` adds Terragrunt's inputs."""
+        """Return the value of an input variable. The subclass for Terragrunt adds its `inputs`."""
         return self._variables.value(name, default)
 
     @cached_property
     def _scopes(self) -> list[Scope]:
-        return list(_with_children(self._scope))
+        return list(_scope_tree(self._scope))
 
     @property
     def modules(self) -> list[Module]:
@@ -95,13 +87,13 @@ class RootModule:
 
     @property
     def is_readable(self) -> bool:
-        """Whether the module is in the repository, so that its input variables are known."""
+        """Whether the module is in the repository. This can be false only with Terragrunt."""
         return True
 
     def variable(self, name: str) -> Value:
-        """Return an input variable's value or its declared default, or else UNKNOWN. Ignores Terragrunt's inputs."""
+        """Return an input variable's value or its declared default, or else UNSET. Ignores Terragrunt's inputs."""
         declared = self.module.variables.get(name)
-        return self._variables.value(name, declared.settings.get("default", UNKNOWN)) if declared else UNKNOWN
+        return self._variables.value(name, declared.settings.get("default", UNSET)) if declared else UNSET
 
     @property
     def workspace(self) -> str:
@@ -111,7 +103,7 @@ class RootModule:
     @property
     def has_computed_backend(self) -> bool:
         """Whether the backend block refers to variables or local values."""
-        return self.module.backend is not None and UNKNOWN in self.module.backend.settings.values()
+        return self.module.backend is not None and NOT_LITERAL in self.module.backend.settings.values()
 
     @property
     def backend_type(self) -> str | None:
@@ -131,7 +123,7 @@ class RootModule:
             terraform_blocks = self.module.of_type("terraform")
             backends = [nested for block in terraform_blocks for nested in block.nested("backend", "cloud")]
             backend = backends[-1]
-            # Evaluate the expressions that are `UNKNOWN` in `settings`, such as `key = "${var.stage}.tfstate"`.
+            # `settings` has only the literals. Evaluate the rest, such as `key = "${var.stage}.tfstate"`.
             for name in backend.attributes:
                 value = self._scope.attribute(backend, name)
                 if is_known(value):
@@ -155,19 +147,18 @@ class RootModule:
     def unset_variables(self) -> list[str]:
         """The required input variables that have no value."""
         required = [name for name, variable in self.module.variables.items() if "default" not in variable.settings]
-        return sorted(name for name in required if self._value(name, UNKNOWN) is UNKNOWN)
+        return sorted(name for name in required if self._value(name, UNSET) is UNSET)
 
     def is_assigned(self, name: str) -> bool:
         """Return whether a variable file or the spec certainly gives an input variable its value."""
-        # A `TF_VAR_x` that the runner may or may not set has two alternatives, `UNKNOWN` and `ANY`, and does not count.
-        return UNKNOWN not in options(self._variables.value(name, UNKNOWN))
+        return self._variables.is_assigned(name)
 
     @property
     def state(self) -> str | None:
-        """The name by which other units refer to this state, as in their `remote_states`.
+        """The name that a unit which reads this state has in its `remote_states`.
 
-        Here it equals `backend_state`. Terragrunt's `dependency` blocks refer to a directory instead, so `nyl discover`
-        overrides this property for Terragrunt units, with a name such as `Terragrunt unit live/app`.
+        `nyl discover` overrides it with a name such as `Terragrunt unit live/app`, because Terragrunt's `dependency`
+        blocks refer to a directory.
         """
         return self.backend_state
 
@@ -190,7 +181,7 @@ class RootModule:
         if not self.module.files:
             # Terragrunt's `source` has no committed files. Count the directory as read, to report it if Git ignores it.
             self._file_reads.needed.add(self.module.directory)
-        scopes = _with_children(self._scope, skips_unused=True)
+        scopes = _scope_tree(self._scope, only_instantiated=True)
         blocks = [(scope, each) for scope in scopes for each in scope.module.blocks if _may_have_instances(scope, each)]
         return ignored_paths(blocks, self._file_reads, worktree)
 
@@ -198,7 +189,7 @@ class RootModule:
         """Yield the `archive_file` blocks that pack a directory, unless the unit has a `spec.prepare`."""
         if "prepare" in self._spec:
             return
-        for scope in _with_children(self._scope, skips_unused=True):
+        for scope in _scope_tree(self._scope, only_instantiated=True):
             for block in scope.module.blocks:
                 packs_directory = block.labels[:1] == ("archive_file",) and "source_dir" in block.attributes
                 if packs_directory and _may_have_instances(scope, block):
@@ -206,7 +197,7 @@ class RootModule:
 
     def remote_states(self) -> Iterator[tuple[str, Location, str | None]]:
         """Yield each data source that reads a state: its address, its position, and that state's name if known."""
-        for scope in _with_children(self._scope, skips_unused=True):
+        for scope in _scope_tree(self._scope, only_instantiated=True):
             for block in scope.module.of_type("data"):
                 is_remote_state = block.labels[:1] in (("terraform_remote_state",), ("tfe_outputs",))
                 if is_remote_state and _may_have_instances(scope, block):
@@ -235,17 +226,17 @@ class RootModule:
         return name if is_known(name) else None
 
 
-def _with_children(scope: Scope, *, skips_unused: bool = False) -> Iterator[Scope]:
+def _scope_tree(scope: Scope, *, only_instantiated: bool = False) -> Iterator[Scope]:
     """Yield a module's scope and those of the local modules under it.
 
-    `skips_unused` omits the calls with `count = 0` or an empty `for_each`.
+    `only_instantiated` omits the calls with `count = 0` or an empty `for_each`.
     """
     yield scope
     for call in scope.module.of_type("module"):
-        if skips_unused and not _may_have_instances(scope, call):
+        if only_instantiated and not _may_have_instances(scope, call):
             continue
         for child in scope.children(call):
-            yield from _with_children(child, skips_unused=skips_unused)
+            yield from _scope_tree(child, only_instantiated=only_instantiated)
 
 
 def _may_have_instances(scope: Scope, block: HclBlock) -> bool:

@@ -21,14 +21,22 @@ from nyl.units.terraform.workdir import Workdir
 
 _MIN_MASKED_LENGTH = 6
 """Shorter values, such as `1`, `true` and `admin`, also occur in unrelated text."""
-_ANY_ADDRESS = "0.0.0.0/0"
+_ALL_IP_ADDRESSES = "0.0.0.0/0"
 """Never masked, even as part of a sensitive output, because a reviewer must see a rule that opens to everyone."""
 _BLOCK_OR_ATTRIBUTE_NAME = re.compile(rb'^[ \t]*([\w-]+(?:[ \t]+"[\w-]+")*)[ \t]*[={]', re.MULTILINE)
 """Captures `engine` in `engine = "postgres"`, and `module "database"` in `module "database" {`."""
 _TERRAFORM_DATA = "terraform_data"
 _REMOTE_STATE = "terraform_remote_state"
 _DEFERRED_READ = b'<= data "terraform_remote_state"'
-_UNKNOWN_INPUT = re.compile(rb"^ {6}[+~] input += (?:.*\n+ {8})*?.*\(known after apply\)", re.MULTILINE)
+"""How a plan prints a remote state that is read only during the apply."""
+_UNKNOWN_INPUT = re.compile(
+    rb"""
+    ^[ ]{6}[+~][ ]input[ ]+=[ ]  # `+ input = ` in a printed plan
+    (?:.*\n+[ ]{8})*?            # the nested lines of a map or list
+    .*\(known[ ]after[ ]apply\)
+    """,
+    re.MULTILINE | re.VERBOSE,
+)
 """An `input` of `terraform_data` that is not known yet. It may turn out to be sensitive."""
 
 
@@ -87,7 +95,7 @@ def mask_plan(workdir: Workdir, plan: Mapping[str, Any]) -> None:
             if resource.get("type") == _REMOTE_STATE:
                 values.extend(_sensitive_remote_outputs(workdir, resource.get("values")))
         values.extend(output.get("value") for output in state.get("outputs", {}).values() if output.get("sensitive"))
-    values.extend(_sensitive_settings(plan.get("configuration", {}).get("root_module", {}), {}))
+    values.extend(_sensitive_variable_values(plan.get("configuration", {}).get("root_module", {}), {}))
     _register_masks(workdir, values, in_terraform_data)
 
 
@@ -141,7 +149,7 @@ def _public_text(workdir: Workdir) -> str:
     declared = b" ".join(
         name for text in workdir.module_texts.values() for name in _BLOCK_OR_ATTRIBUTE_NAME.findall(text)
     )
-    return f"{workdir.unit.environment} {workdir.unit.name} {_ANY_ADDRESS} {declared.decode()}"
+    return f"{workdir.unit.environment} {workdir.unit.name} {_ALL_IP_ADDRESSES} {declared.decode()}"
 
 
 def _may_occur_by_chance(text: str, module_source: str) -> bool:
@@ -181,13 +189,13 @@ def _sensitive_remote_outputs(workdir: Workdir, attributes: Mapping[str, Any] | 
     return [outputs.get(name) for name in sensitive_reads(workdir)]
 
 
-def _sensitive_settings(module: Mapping[str, Any], arguments: Mapping[str, Any]) -> Iterator[Any]:
+def _sensitive_variable_values(module: Mapping[str, Any], arguments: Mapping[str, Any]) -> Iterator[Any]:
     """Yield the defaults and literal arguments of the sensitive variables in a module and in those that it calls."""
     for name, variable in module.get("variables", {}).items():
         if variable.get("sensitive"):
             yield [variable.get("default"), arguments.get(name, {}).get("constant_value")]
     for call in module.get("module_calls", {}).values():
-        yield from _sensitive_settings(call.get("module", {}), call.get("expressions", {}))
+        yield from _sensitive_variable_values(call.get("module", {}), call.get("expressions", {}))
 
 
 def _marked_parts(value: Any, marks: Any) -> Iterator[Any]:

@@ -4,7 +4,7 @@ Claims compare these names to keep two units from managing one state. `state_nam
 settings, and removes credentials. `declared_state` finds those settings before the unit runs. In increasing order of
 precedence, they come from environment variables, the backend block, `spec.backendFiles` and `spec.backend`.
 
-A setting that is `UNKNOWN` or a reference has no value until run time, and its state has no name until then.
+A setting such as `key = var.key` or `{fromUnit: ...}` has no value until run time, so the state has no name yet.
 """
 
 import posixpath
@@ -18,14 +18,14 @@ from urllib.parse import parse_qsl, unquote
 from nyl.project.units import REFERENCE_KEYS
 from nyl.units.claims import ClaimSource
 from nyl.units.inputs import DeclaredSource
-from nyl.units.terraform.analysis.configuration import STATE_LOCATION, UNKNOWN, read_backend_files, read_module
+from nyl.units.terraform.analysis.configuration import NOT_LITERAL, STATE_LOCATION, read_backend_files, read_module
 from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend
 from nyl.units.terraform.inputs import SOURCE
 
 _VARIABLE_PREFIX = {"cloud": "TF_CLOUD_", "http": "TF_HTTP_", "kubernetes": "KUBE_", "pg": "PG_"}
 """These backends read a missing setting from the environment variable with this prefix and the setting's name."""
-_CONNECTION_VARIABLES = {"host": "PGHOST", "dbname": "PGDATABASE", "user": "PGUSER"}
-_CONNECTION_DEFAULTS = {"conn_str": "postgres://", "port": "5432"}
+_POSTGRES_VARIABLES = {"host": "PGHOST", "dbname": "PGDATABASE", "user": "PGUSER"}
+_POSTGRES_DEFAULTS = {"conn_str": "postgres://", "port": "5432"}
 """The PostgreSQL client's variables and defaults. They affect only the `pg` backend."""
 SERVER_VARIABLES: Mapping[str, Mapping[str, tuple[str, ...]]] = {
     "azurerm": {"environment": ("ARM_ENVIRONMENT",), "metadata_host": ("ARM_METADATA_HOSTNAME", "ARM_METADATA_HOST")},
@@ -39,9 +39,9 @@ SERVER_VARIABLES: Mapping[str, Mapping[str, tuple[str, ...]]] = {
 """Backend -> setting -> the variables that point it at a non-default server, in order of precedence."""
 _PARTITION = re.compile(r"(cn|eusc|us-gov|[a-z]+-iso[a-z]?)-")
 """The prefix of an AWS region whose bucket names are separate from those of the commercial regions."""
-_CONNECTION_KEYWORD = re.compile(r"(\w+)\s*=\s*('(?:\\.|[^'\\])*'|\S*)")
+_POSTGRES_KEYWORD = re.compile(r"(\w+)\s*=\s*('(?:\\.|[^'\\])*'|\S*)")
 """One pair in a connection string such as `host=db dbname='my app'`."""
-_CONNECTION_URL = re.compile(
+_POSTGRES_URL = re.compile(
     r"""
     (\w+://)        # postgres://
     (?:([^/]*)@)?   # me:secret@
@@ -78,7 +78,7 @@ def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAU
     if backend == "local":
         path = local_state_path(values, workspace)
         return f"Terraform state {path}" if posixpath.isabs(path) else None
-    if backend == "s3":
+    if backend == "s3":  # The workspace becomes part of the key.
         prefix = values.pop("workspace_key_prefix")
         if workspace != DEFAULT_WORKSPACE:
             values["key"] = posixpath.normpath(f"{prefix}/{workspace}/{values['key']}").lstrip("/")
@@ -100,7 +100,7 @@ def state_location(backend: Backend, variables: Mapping[str, str]) -> Mapping[st
     """Return the settings that locate a state, completed from environment variables. They may contain credentials."""
     from_variables = settings_from_variables(backend.type, variables, variables.get)
     non_empty = {name: value for name, value in from_variables.items() if value}
-    settings = {**_CONNECTION_DEFAULTS, **non_empty, **backend.settings}
+    settings = {**_POSTGRES_DEFAULTS, **non_empty, **backend.settings}
     return _normalized_location(backend.type, settings, STATE_LOCATION.get(backend.type, {}))
 
 
@@ -171,18 +171,18 @@ def _complete_connection(text: str, settings: Mapping[str, Any]) -> str | None:
     The URL `postgres:///app` can become `postgres://db:5432/app`, and the keyword form `dbname=app` can become
     `dbname=app host=db port=5432`. Return None if an added value is unknown until run time.
     """
-    url = _CONNECTION_URL.fullmatch(text)
+    url = _POSTGRES_URL.fullmatch(text)
     if url is None:
-        given = {name: value.strip("'") for name, value in _CONNECTION_KEYWORD.findall(text)}
+        in_text = {name: value.strip("'") for name, value in _POSTGRES_KEYWORD.findall(text)}
     else:
         scheme, login, server, database, query = url.groups("")
         host = re.sub(r":\d*$", "", server)
         port = "".join(re.findall(r":(\d+)$", server))
-        given = {"host": host, "port": port, "dbname": database, "user": unquote(login.partition(":")[0])}
-        given |= parse_qsl(query.removeprefix("?"))
+        in_text = {"host": host, "port": port, "dbname": database, "user": unquote(login.partition(":")[0])}
+        in_text |= parse_qsl(query.removeprefix("?"))
     # PostgreSQL uses the database that is named after the user, unless another one is set.
-    defaults = {**settings, "dbname": settings.get("dbname") or given.get("user") or settings.get("user")}
-    missing = [name for name in ("host", "port", "dbname") if not given.get(name)]
+    defaults = {**settings, "dbname": settings.get("dbname") or in_text.get("user") or settings.get("user")}
+    missing = [name for name in ("host", "port", "dbname") if not in_text.get(name)]
     added = {name: defaults[name] for name in missing if defaults.get(name)}
     if not all(isinstance(value, str) for value in added.values()):
         return None
@@ -221,11 +221,11 @@ def _without_credentials(setting: str, value: str) -> str:
 
 
 def _spec_env_value(spec: Mapping[str, Any], name: str) -> Any:
-    """Return the value that a unit sets for an environment variable, or UNKNOWN if the runner provides it."""
+    """Return the value that a unit sets for an environment variable, or NOT_LITERAL if the runner provides it."""
     env = spec.get("env", {})
     patterns = (*env.get("passthrough", ()), *env.get("optional", ()), *env.get("secrets", ()))
     is_from_runner = any(fnmatchcase(name, glob) for glob in patterns)
-    return env.get("values", {}).get(name, UNKNOWN if is_from_runner else None)
+    return env.get("values", {}).get(name, NOT_LITERAL if is_from_runner else None)
 
 
 def listed_variables(spec: Mapping[str, Any]) -> set[str]:
@@ -239,16 +239,16 @@ def settings_from_variables(backend: str, listed: Collection[str], value_of: Cal
     One of the `SERVER_VARIABLES` is used only if it is `listed` by name in `spec.env`. Otherwise a pattern such as
     `AWS_*` would make nearly every state's location unknown until run time.
     """
-    settings = {setting: value_of(name) for setting, name in _variable_names(backend).items()}
+    settings = {setting: value_of(name) for setting, name in _variables_by_setting(backend).items()}
     for setting, names in SERVER_VARIABLES.get(backend, {}).items():
         settings[setting] = next(filter(None, (value_of(name) for name in names if name in listed)), None)
     return settings
 
 
-def _variable_names(backend: str) -> dict[str, str]:
+def _variables_by_setting(backend: str) -> dict[str, str]:
     """Return the environment variables that complete a backend's location, by setting."""
     prefix = _VARIABLE_PREFIX.get(backend)
     if not prefix:
         return {}
     variables = {name: prefix + name.upper() for name in STATE_LOCATION[backend] if "." not in name}
-    return variables | _CONNECTION_VARIABLES if backend == "pg" else variables
+    return variables | _POSTGRES_VARIABLES if backend == "pg" else variables

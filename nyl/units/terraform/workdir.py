@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 _SELECTED_WORKSPACE = "environment"
 """The file in the data directory that `workspace select` writes, as in a Terragrunt hook."""
 REAL_BACKEND_RECORD = "real-backend.json"
-"""Where `BACKEND_RECORD`, the backend settings that `init` saved, is moved while the scratch state is in use."""
+"""Where `BACKEND_RECORD`, the backend settings that `init` saved, is moved while `workspace_exists` is False."""
 _PREAMBLE = "encountered problems during initiali"
 """Part of a generic error that precedes the specific ones."""
 _PLAIN_ERROR = re.compile(r"Error [a-z]|Failed to ")
@@ -50,7 +50,7 @@ _PLAIN_ERROR = re.compile(r"Error [a-z]|Failed to ")
 _LOCATION = re.compile(r"^\s*on (.+? line \d+)[,:]", re.MULTILINE)
 """Captures `main.tf line 3` in `on main.tf line 3, in module "vpc":`."""
 _SETUP_COMMANDS = ("init", "workspace", "plan")
-"""The commands that run in `as_setup`. `plan` is included because its changes are printed only after it has exited."""
+"""Commands whose live output a report may omit. The changes of `plan` are printed later, so they are kept."""
 INIT_ARGUMENTS = ("init", "-input=false", "-no-color")
 _THROUGH_TERRAGRUNT = ("init", "plan", "apply", "destroy", "import", "refresh", "console")
 """The commands that need Terragrunt's hooks and `extra_arguments`."""
@@ -207,14 +207,14 @@ class Workdir(Struct, frozen=True, dict=True):
     def failed(self, command: str, result: ToolResult) -> TerraformError:
         """Return the error for an unexpected exit code, with the tool's first error and its location."""
         if self.terragrunt is None:
-            return self._tool_error(command, result)
+            return self._error_from_output(command, result)
         result = self.terragrunt.tidy(result)
-        error = self.terragrunt.failure(command, result) or self._tool_error(command, result)
+        error = self.terragrunt.failure(command, result) or self._error_from_output(command, result)
         # nyl first plans without Terragrunt's `mock_outputs`. With this flag, a plan or teardown retries with them.
         error.may_need_mocks = self.terragrunt.mocks.are_removed and command in ("init", "plan")
         return error
 
-    def _tool_error(self, command: str, result: ToolResult) -> TerraformError:
+    def _error_from_output(self, command: str, result: ToolResult) -> TerraformError:
         diagnostics = dropwhile(lambda line: not line.startswith("Error: ") or _PREAMBLE in line, result.last_lines)
         plain_errors = dropwhile(lambda line: not _PLAIN_ERROR.match(line), result.last_lines)
         errors = "\n".join(diagnostics) or "\n".join(plain_errors)
@@ -233,7 +233,7 @@ class Workdir(Struct, frozen=True, dict=True):
         return self.environment if self.terragrunt else self.variables
 
     def _argv(self, arguments: Sequence[str]) -> list[str]:
-        # nyl only applies saved plans, for which `apply_plan` decides whether to pass variables.
+        # nyl only applies saved plans, for which the caller decides whether to pass variables.
         return [str(self.binary.path), *(arguments if arguments[0] == "apply" else self._with_var_files(arguments))]
 
     def _with_var_files(self, arguments: Sequence[str]) -> Sequence[str]:

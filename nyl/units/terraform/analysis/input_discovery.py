@@ -15,7 +15,7 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import SUFFIXES, UNKNOWN, read_module, version_files
+from nyl.units.terraform.analysis.configuration import NOT_LITERAL, SUFFIXES, read_module, version_files
 from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan, cached_scan
 from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
 
@@ -46,8 +46,8 @@ def discover_inputs(
     var_files = [(tree, file) for file in automatic_var_files(tree, root)]
     var_files += [(project.tree, project.locate(file)) for file in spec.get("varFiles", ())]
     variables = RootVariables(spec, var_files)
-    is_private = any(owner.content_id(file) == "" for owner, file in var_files)
-    found = cached_scan(_scan, tree, request, RecordingVariables(variables, is_private))
+    has_private_file = any(owner.content_id(file) == "" for owner, file in var_files)
+    found = cached_scan(_scan, tree, request, RecordingVariables(variables, has_private_file))
     if "files" in spec or (found.unused and variables.has_extra_arguments):
         return replace(found, unused=frozenset())
     alternatives = {path for path in found.unused if is_alternative_file(spec, path)}
@@ -90,7 +90,7 @@ def _files_of_nested_roots(tree: SourceTree, root: str, program: str, found: Dis
 def _has_computed_source(tree: SourceTree, program: str, read_files: Iterable[str]) -> bool:
     """Return whether a module call could lead anywhere, as with `source = "${abspath(path.module)}/eks/parts"`."""
     modules = (read_module(tree, directory, program) for directory in _module_directories(read_files))
-    return any(call.settings.get("source") is UNKNOWN for module in modules for call in module.calls.values())
+    return any(call.settings.get("source") is NOT_LITERAL for module in modules for call in module.calls.values())
 
 
 def _module_directories(paths: Iterable[str]) -> set[str]:

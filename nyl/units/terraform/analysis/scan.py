@@ -31,7 +31,7 @@ from nyl.units.terraform.analysis.values import ANY, CLONE, Choice, Value, eithe
 from nyl.units.terraform.analysis.variables import automatic_var_files
 
 _COMMAND_ARGUMENTS = ("command", "commands", "program", "interpreter", "args", "working_dir")
-_UNREAD_ARGUMENTS = ("description", "tags", "output_path", "destination", "inline")
+_ARGUMENTS_THAT_READ_NO_FILE = ("description", "tags", "output_path", "destination", "inline")
 """Arguments that may contain a path, which Terraform does not read."""
 _PATH_ARGUMENT = re.compile(
     r"(^|_)(dir|directory|folder|root|path|file|filename|dockerfile|source|chart|context|script)s?$"
@@ -54,9 +54,11 @@ _WORD = re.compile(r"""[^\s"'`=;,:@|&<>()]+""")
 def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables) -> DiscoveredInputs:
     """Return the files in `tree` that a root module can read, and warnings about inputs that nyl cannot track.
 
-    For a unit with `files: [app, policies/*.json]`, `request.declared` has the files of both entries. `request.listed`
-    has only the JSON files, because it leaves out the entries that select a module. Without `spec.files`, `declared`
-    has the files in the module's directory, and `listed` is empty.
+    `request` has two lists of files from the spec. For a module in `app`:
+
+        spec.files               declared           listed
+        not set                  app/*              nothing
+        [app, policies/*.json]   both entries       only the JSON files, because `app` selects a module
 
     The result's `unused` has the declared files that the module certainly does not read.
     """
@@ -83,7 +85,7 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
     program_blocks = [block.location for block in blocks if runs_program(block)]
     if program_blocks:
         _add_program_files(reads, declared)
-    if request.spec.get("prepare"):  # That command may download the local modules that were not found.
+    if request.spec.get("prepare"):  # `spec.prepare` may download the local modules that were not found.
         reads.missing_modules.clear()
 
     warnings = {*unpinned_warnings(unpinned), *file_warnings(request, reads, program_blocks)}
@@ -141,7 +143,7 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
     while queue:
         name, value = queue.pop()
         identity = (name, value if isinstance(value, str) else id(value))
-        if name in _UNREAD_ARGUMENTS or identity in seen:
+        if name in _ARGUMENTS_THAT_READ_NO_FILE or identity in seen:
             continue
         seen.add(identity)
         if isinstance(value, Choice):  # one of several values, as from `var.unknown ? "a.sh" : "b.sh"`

@@ -22,7 +22,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.units.inputs import DiscoveredInputs
 from nyl.units.source_tree import ResolvedPath, SourceTree
-from nyl.units.terraform.analysis.configuration import UNKNOWN
+from nyl.units.terraform.analysis.configuration import NOT_LITERAL
 from nyl.units.terraform.analysis.values import Value
 from nyl.units.terraform.analysis.variables import RootVariables
 
@@ -46,8 +46,8 @@ _TREE_QUERIES: Mapping[str, Callable[[SourceTree, str], Any]] = {
     "submodules": SourceTree.submodules_above,
 }
 _VARIABLE_QUERIES: Mapping[str, Callable[[RootVariables, str], Any]] = {
-    # UNKNOWN stands in for the variable's default. A changed default is detected by the "content" query of its file.
-    "value": lambda variables, name: variables.value(name, UNKNOWN),
+    # Pass a placeholder as the variable's default. A changed default is detected by the "content" query of its file.
+    "value": lambda variables, name: variables.value(name, NOT_LITERAL),
     "workspace": lambda variables, _: variables.workspace,
 }
 
@@ -69,10 +69,10 @@ class RootScan(Struct, frozen=True):
 
 
 class RecordingVariables:
-    """Records which variables a scan reads. `is_private` means that one of the variable files is private."""
+    """Records which variables a scan reads."""
 
-    def __init__(self, variables: RootVariables, is_private: bool = False) -> None:
-        self.is_private = is_private
+    def __init__(self, variables: RootVariables, has_private_file: bool = False) -> None:
+        self.has_private_file = has_private_file
         self.queries: set[_Query] = set()
         self._variables = variables
 
@@ -181,7 +181,7 @@ class _ScanCache:
         older_sets = [each for each in self._variable_sets[request_key] if each != variable_set]
         self._variable_sets[request_key] = [variable_set, *older_sets][:_MAX_VARIABLE_SETS]
         self._results[result_key] = result
-        if variables.is_private or _reads_private_files(self._tree, tree_queries):
+        if variables.has_private_file or _reads_private_files(self._tree, tree_queries):
             return
         ordered = sorted(tree_queries)
         rows = {

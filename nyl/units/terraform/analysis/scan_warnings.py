@@ -3,8 +3,8 @@
     source = "git::https://example.com/vpc.git?ref=main"    `unpinned_modules`, then `unpinned_warnings`
     file(var.unknown)                                       `file_warnings`
 
-Both follow a scan, which evaluates each call of a module in a `Scope`, and collects the paths in `reads`. In an
-evaluated string, `ANY` stands for unknown text, and `is_known` accepts only a string without it.
+Both follow a scan, which evaluates each call of a module in a `Scope`, and collects the paths in `reads`.
+`reads.unbounded` has the lines that could read any file. In an evaluated string, `ANY` stands for unknown text.
 """
 
 import re
@@ -23,7 +23,7 @@ _MAX_NAMES = 5
 _REPOSITORY_PREFIXES = ("git::", "hg::", "git@", "github.com/", "bitbucket.org/")
 _CREDENTIALS = re.compile(r"(?<=://)[^/?]*@")  # such as `ci:TOKEN@` in https://ci:TOKEN@example.com/parts.git
 _REGISTRY = re.compile(r"([\w.:-]+/)?[\w-]+/[\w-]+/\w+(//.*)?")  # such as terraform-aws-modules/vpc/aws
-_FIXED_REF = re.compile(r"[0-9a-f]{7,64}|v?\d+|(.*\D)?\d+\.\d+(\.\d+)*([-+].*)?")
+_FIXED_REF = re.compile(r"[0-9a-f]{7,64}|v?\d+|(.*\D)?\d+\.\d+(\.\d+)*([-+].*)?")  # 3f2a9c1, v2 or vpc-1.2.0-rc1
 """Commit ids and version tags. Telling other tags from branches would require contacting the remote."""
 _EXACT_VERSION = re.compile(r"\s*=?\s*v?\d[\w.+-]*\s*")  # such as "5.1.0" or "= 5.1.0"
 
@@ -87,7 +87,7 @@ def file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence[
         yield from map(_partial_checkout_warning, (*program_blocks, *reads.unbounded))
     # If `spec.files` lists a file that no known path reads, assume that the user listed it for an unknown path.
     lists_other_files = not reads.required.issuperset(request.listed)
-    yield from path_warnings(reads, lists_data=lists_other_files)
+    yield from path_warnings(reads, files_cover_unknown_paths=lists_other_files)
 
 
 def _built_archive_warnings(reads: FileReads) -> Iterator[Diagnostic]:
@@ -106,14 +106,10 @@ def _partial_checkout_warning(location: Location) -> Diagnostic:
     return untracked_warning(location, problem, "remove `spec.checkout`")
 
 
-def path_warnings(reads: FileReads, *, lists_data: bool) -> Iterator[Diagnostic]:
-    """Report the paths that could not be resolved to files in the repository.
-
-    `lists_data` means that the unit lists additional files in `spec.files`. nyl then assumes that these cover the paths
-    that it cannot determine, and omits those warnings.
-    """
+def path_warnings(reads: FileReads, *, files_cover_unknown_paths: bool) -> Iterator[Diagnostic]:
+    """Report the paths that could not be resolved to files in the repository."""
     fix = "add the files that it can read to `spec.files`"
-    if not lists_data:
+    if not files_cover_unknown_paths:  # the user has not applied that fix yet
         for location in reads.unbounded:
             problem = "The path cannot be determined statically, so changing the file does not run the unit again."
             yield untracked_warning(location, problem, f"start the path with a fixed directory, or {fix}")

@@ -11,8 +11,11 @@ from typing import Any
 
 from nyl.project.units import REFERENCE_KEYS
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import UNKNOWN, constant, parse_files
-from nyl.units.terraform.analysis.values import ANY, Value, either
+from nyl.units.terraform.analysis.configuration import NOT_LITERAL, constant, parse_files
+from nyl.units.terraform.analysis.values import ANY, Value, either, options
+
+UNSET = object()
+"""A `default` for lookups, which shows in the result that nothing sets the variable."""
 
 
 def automatic_var_files(tree: SourceTree, root: str) -> list[str]:
@@ -59,6 +62,10 @@ class RootVariables:
             value = either([value, ANY])
         return _layered_value(value, self._spec_values, name)
 
+    def is_assigned(self, name: str) -> bool:
+        """Return whether an input variable certainly has a value. A `TF_VAR_x` from the runner may be missing."""
+        return UNSET not in options(self.value(name, UNSET))
+
     def environment(self, name: str, default: Value) -> Value:
         """Return the value of an environment variable. One that comes from the runner or a secret can be anything."""
         env = self._spec.get("env", {})
@@ -74,12 +81,12 @@ class RootVariables:
 
 
 def _as_value(data: Any) -> Value:
-    """Convert data to a `Value`: `UNKNOWN` and a spec's references, which only a run resolves, are `ANY`."""
+    """Convert data to a `Value`: an expression or a spec's reference, which only a run resolves, is `ANY`."""
     if isinstance(data, Mapping):
         return ANY if REFERENCE_KEYS.intersection(data) else {name: _as_value(item) for name, item in data.items()}
     if isinstance(data, list | tuple):
         return [_as_value(item) for item in data]
-    return ANY if data is UNKNOWN else data
+    return ANY if data is NOT_LITERAL else data
 
 
 def _layered_value(value: Value, layer: Value, name: str) -> Value:

@@ -42,6 +42,7 @@ class StepEffects:
 
     directory: str
     names_by_file: Mapping[str, frozenset[str]]
+    """The repository's variable and backend files, with the names that each sets: `{"app/a.tfvars": {"region"}}`."""
     shell_variables: dict[str, str]
     """The values with which `$NAME` is expanded in commands."""
     selected_workspace: str | None = None

@@ -1,4 +1,8 @@
-"""Install the relay and the Python that runs it."""
+"""Install the relay, the Python script that Terragrunt runs in place of terraform or tofu.
+
+tofu              a copy of `relay.py` that starts with `#!/usr/bin/env nyl-python`
+bin/nyl-python    starts nyl's own interpreter, whose path may contain spaces, which a shebang does not allow
+"""
 
 import os
 import shlex
@@ -8,6 +12,16 @@ import sysconfig
 from pathlib import Path
 
 from nyl.units.terraform.terragrunt import relay
+
+_PYTHON = "nyl-python"
+
+
+def install_relay(script: Path, bin_directory: Path) -> None:
+    """Write the relay to `script`. It runs only with the new `bin_directory` on PATH. Raises OSError."""
+    bin_directory.mkdir(mode=0o700, parents=True)
+    install_python(bin_directory / _PYTHON)
+    script.write_bytes(f"#!/usr/bin/env {_PYTHON}\n".encode() + Path(relay.__file__).read_bytes())
+    script.chmod(0o700)
 
 
 def install_python(command: Path) -> None:

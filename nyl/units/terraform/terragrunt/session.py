@@ -8,8 +8,7 @@ script, `relay.py`, in place of the tool. For a plan, each of these programs sta
     relay plan                records the call, as a `_Call`
     tofu plan
 
-The record shows whether the tool ran at all, and whether a failure was the tool's or Terragrunt's. After a failed
-`TerragruntSession.run`, call `tidy` to clean up the output, and then `failure` to get Terragrunt's error, if any.
+The record shows whether the tool ran at all, and whether a failure was the tool's or Terragrunt's.
 
 nyl's other commands, such as `show` and `state pull`, run the tool directly, in the directory and with the environment
 that Terragrunt gave it last. They trigger no hooks and read no dependencies.
@@ -48,12 +47,10 @@ from nyl.units.terraform.terragrunt.checks import (
 )
 from nyl.units.terraform.terragrunt.errors import ERROR_STARTS, dependency_error, is_missing_output
 from nyl.units.terraform.terragrunt.mocks import MockFiles
-from nyl.units.terraform.terragrunt.relay_installation import install_python
+from nyl.units.terraform.terragrunt.relay_installation import install_relay
 from nyl.units.withheld import STOPPING, options_in
 
-_PYTHON = "nyl-python"
-"""The interpreter's name on PATH, because a shebang cannot contain spaces."""
-_SETTINGS = {
+_TERRAGRUNT_VARIABLES = {
     **dict.fromkeys(("TG_NON_INTERACTIVE", "TG_NO_COLOR", "TG_NO_TIPS", "TG_TF_FORWARD_STDOUT"), "true"),
     # A retry would apply a saved plan twice. nyl manages the provider cache, and records the dependencies' outputs.
     **dict.fromkeys(("TG_NO_AUTO_RETRY", "TG_NO_AUTO_PROVIDER_CACHE_DIR"), "true"),
@@ -62,7 +59,7 @@ _SETTINGS = {
     "TG_LOG_CUSTOM_FORMAT": "%msg",
 }
 _NO_MOCKS = "nyl never applies mocks, so apply the dependency first, or move the value from `mock_outputs` to `inputs`"
-_FIND_SETTINGS = {**_SETTINGS, "TG_LOG_LEVEL": "error", "TG_NO_FILTERS_FILE": "true"}
+_FIND_VARIABLES = {**_TERRAGRUNT_VARIABLES, "TG_LOG_LEVEL": "error", "TG_NO_FILTERS_FILE": "true"}
 _EXCLUSION_FIXES = {
     "apply": "change the block, or run `nyl hold` so that the unit's consumers can run",
     "destroy": "deploy the unit without the block, or hold it and run `destroy` with `nyl exec`",
@@ -82,7 +79,9 @@ apply and its plan. If there are any, the relay does not start the tool.
 class TerragruntSession:
     """The Terragrunt commands of one operation on the unit in `directory`.
 
-    The constructor checks the configuration and installs the relay. It raises TerraformError or OSError.
+    1. The constructor checks the configuration and installs the relay. It raises TerraformError or OSError.
+    2. Call `run` for `init`, `plan` and `apply`, in this order. An apply reuses the inputs of the plan.
+    3. After a failed `run`, call `tidy` to clean up the output, and then `failure` for Terragrunt's error, if any.
     """
 
     def __init__(self, unit: ResolvedUnit, context: ExecutionContext, binary: Binary, directory: Path) -> None:
@@ -90,7 +89,7 @@ class TerragruntSession:
         self._binary = binary
         self._directory = directory
         self._root = checkout_root(context)
-        self._records = context.temporary / "terragrunt"
+        self._relay_directory = context.temporary / "terragrunt"
         self.config = read_config(unit.spec, context)
         if not (self._root / self.config.path).is_file():
             message = "the directory in spec.source.path contains no terragrunt.hcl"
@@ -106,10 +105,10 @@ class TerragruntSession:
         """The environment of that call, with the unit's inputs."""
         self.var_options: tuple[str, ...] = ()
         """The variable options of the last plan, including those from `extra_arguments`."""
-        self._is_destroying = False
+        self._has_destroy_plan = False
         self._terragrunt_failed = False
         """Whether the last command failed in Terragrunt or a hook, and not in the tool."""
-        self._relay = self._records / binary.program
+        self._relay = self._relay_directory / binary.program
         # Unlike options, environment variables would also reach a Terragrunt that a hook or provisioner runs.
         paths = {"tf-path": self._relay, "working-dir": directory, "download-dir": directory / relay.CACHE}
         self._options = [f"--{name}={path}" for name, path in paths.items()]
@@ -124,13 +123,13 @@ class TerragruntSession:
         """
         tool_command, *options = arguments
         if tool_command == "plan":
-            self._is_destroying = "-destroy" in options
+            self._has_destroy_plan = "-destroy" in options
         elif tool_command == "apply":
             # Pass the plan's inputs again. Terragrunt keeps them, so one such as `timestamp()` still matches the plan.
             planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
             variables = {**variables, **planned_inputs}
         # In a teardown, Terragrunt runs the hooks and checks of `destroy`, while the tool applies the saved plan.
-        terragrunt_command = "destroy" if tool_command == "apply" and self._is_destroying else tool_command
+        terragrunt_command = "destroy" if tool_command == "apply" and self._has_destroy_plan else tool_command
         previous_workspace = self._workspace
         relay_settings = {"saved_plan": self._saved_plan_settings()} if tool_command == "apply" else {}
         invocation = self._invocation([terragrunt_command, *options], variables, tool_command, **relay_settings)
@@ -192,6 +191,7 @@ class TerragruntSession:
     def _may_have_hook(self, kind: str, name: str) -> bool:
         hooks = self.config.blocks("terraform", kind)
         commands = {command for _, get in hooks for command in strings(get("commands"))}
+        # A file that nyl cannot read may have a hook, and `ANY` is a command that nyl cannot evaluate.
         return bool(self.config.unread or commands & {name, ANY})
 
     def native(self, arguments: Sequence[str], variables: Mapping[str, str]) -> NativeCommand:
@@ -247,16 +247,13 @@ class TerragruntSession:
 
         `shared` are the variables that may differ, and `options` are the options that must not be new, such as -target.
         """
-        return {"is_teardown": self._is_destroying, "shared": shared_variables(self.config), "options": STOPPING}
+        return {"is_teardown": self._has_destroy_plan, "shared": shared_variables(self.config), "options": STOPPING}
 
     def _install_relay(self) -> None:
-        for stale in (self._records, self._directory / relay.CACHE):
+        for stale in (self._relay_directory, self._directory / relay.CACHE):
             if os.path.lexists(stale):
                 remove(stale)
-        (self._records / "bin").mkdir(mode=0o700, parents=True)
-        install_python(self._records / "bin" / _PYTHON)
-        self._relay.write_bytes(f"#!/usr/bin/env {_PYTHON}\n".encode() + Path(relay.__file__).read_bytes())
-        self._relay.chmod(0o700)
+        install_relay(self._relay, self._relay_directory / "bin")
 
     def _invocation(
         self, arguments: Sequence[str], variables: Mapping[str, str], tool_command: str | None, **relay_settings: Any
@@ -267,13 +264,13 @@ class TerragruntSession:
         `destroy` with `apply`. If `tool_command` is None, the relay only records the call.
         """
         environment = {**self._context.variables, **variables}
-        paths = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root)}
+        paths = {"tool": str(self._binary.path), "records": str(self._relay_directory), "root": str(self._root)}
         # The relay recognizes nyl's call by its first word. `init` needs its first option too, because Terragrunt may
         # also run a plain `init` for a dependency.
         expected = arguments[: 2 if tool_command == "init" else 1]
         relay_variables = {
             relay.SETTINGS: json.dumps({**paths, **relay_settings, "expected": expected, "command": tool_command}),
-            "PATH": f"{environment.get('PATH', os.defpath)}{os.pathsep}{self._records / 'bin'}",
+            "PATH": f"{environment.get('PATH', os.defpath)}{os.pathsep}{self._relay_directory / 'bin'}",
             "TG_LOG_LEVEL": environment.get("TG_LOG_LEVEL", "error"),
         }
         init_options = [] if tool_command in (None, "init") else ["--no-auto-init"]
@@ -287,11 +284,11 @@ class TerragruntSession:
             "--",
             *arguments,
         ]
-        return NativeCommand(argv, {**variables, **_SETTINGS, **relay_variables}, self._directory)
+        return NativeCommand(argv, {**variables, **_TERRAGRUNT_VARIABLES, **relay_variables}, self._directory)
 
     def _run_recorded(self, start: _Run, invocation: NativeCommand) -> tuple[ToolResult, _Call | None]:
         """Run Terragrunt, and return its result and the relay's record. That is None if it never called the tool."""
-        file = self._records / relay.CALL
+        file = self._relay_directory / relay.CALL
         file.unlink(missing_ok=True)
         result = start(invocation)
         with suppress(OSError, ValueError):
@@ -304,7 +301,7 @@ class TerragruntSession:
     def _dependency_outputs(self) -> dict[str, Mapping[str, Any]]:
         """Return the outputs that the relay has recorded, by the dependency's directory."""
         found = {}
-        for file in self._records.glob(f"{relay.OUTPUTS}*"):
+        for file in self._relay_directory.glob(f"{relay.OUTPUTS}*"):
             directory, _, text = file.read_bytes().partition(b"\0")
             with suppress(ValueError):  # like Terragrunt, skip warnings around the JSON
                 outputs = json.JSONDecoder().raw_decode(text[text.index(b"{") :].decode())[0]
@@ -340,7 +337,7 @@ def _variable_options(words: Sequence[str]) -> tuple[str, ...]:
 def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path, command: str) -> Exclusion | None:
     """Return an `Exclusion` if Terragrunt finds an `exclude` block that skips `command`. Raises TerraformError."""
     argv = [str(program), "find", "--json", "--exclude"]
-    result = context.run(argv, variables=_FIND_SETTINGS, cwd=directory, capture_stdout=True)
+    result = context.run(argv, variables=_FIND_VARIABLES, cwd=directory, capture_stdout=True)
     try:
         units = json.loads(result.stdout)
     except ValueError:

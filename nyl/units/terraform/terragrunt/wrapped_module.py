@@ -1,11 +1,16 @@
-"""Evaluate the module that a Terragrunt unit runs."""
+"""Evaluate the module that a Terragrunt unit runs, with the inputs and the backend that Terragrunt gives it.
+
+For example, `inputs = { region = "eu" }` in `terragrunt.hcl` removes `region` from `WrappedModule.unset_variables`.
+
+Terragrunt is not run, so a `Value` may be only partly known. `ANY` stands for unknown text, which `is_known` rejects,
+and `CLONE` for the repository root. `either([a, b])` may be `a` or `b`, and `options` lists these alternatives.
+"""
 
 from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import UNKNOWN
 from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
 from nyl.units.terraform.analysis.terragrunt.state import generated_backends
 from nyl.units.terraform.analysis.values import ANY, CLONE, Value, either, is_known, options
@@ -14,7 +19,7 @@ from nyl.units.terraform.root_module import RootModule
 
 
 class WrappedModule(RootModule):
-    """The local module of the Terragrunt unit in `directory`, with the inputs and backend that Terragrunt gives it.
+    """The module of the Terragrunt unit in `directory`.
 
     `config` is `terragrunt.hcl` with its includes. `config.blocks("generate")` returns a pair `(location, get)` for
     each `generate` block, and `get("path")` evaluates that block's `path`. `config.blocks()` does so for whole files.
@@ -57,7 +62,7 @@ class WrappedModule(RootModule):
 
     def is_assigned(self, name: str) -> bool:
         """Also count a variable file next to `terragrunt.hcl`, but not `inputs`, which `TF_VAR_x` can override."""
-        return super().is_assigned(name) or UNKNOWN not in options(self._unit_var_files.value(name, UNKNOWN))
+        return super().is_assigned(name) or self._unit_var_files.is_assigned(name)
 
     @cached_property
     def _may_set_any_variable(self) -> bool:

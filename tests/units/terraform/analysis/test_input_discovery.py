@@ -12,7 +12,7 @@ from nyl.core.cache import Cache
 from nyl.git.trees import TreeListing
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import UNKNOWN, read_module
+from nyl.units.terraform.analysis.configuration import NOT_LITERAL, read_module
 from nyl.units.terraform.analysis.input_discovery import discover_inputs
 from nyl.units.terraform.analysis.values import FUNCTIONS
 
@@ -194,7 +194,7 @@ def test_override_files_and_tofu_files_take_precedence() -> None:
         "x.tofu": output("terraform.workspace"),
     }
     module = read_module(tree_of(files), "", "tofu")
-    assert (module.backend.name, module.backend.settings) == ("cloud", {"workspaces": {"name": UNKNOWN}})
+    assert (module.backend.name, module.backend.settings) == ("cloud", {"workspaces": {"name": NOT_LITERAL}})
     assert module.variables["a"].settings == {"default": 1}
     assert module.uses_workspace
     assert not read_module(tree_of(files), "", "terraform").uses_workspace
