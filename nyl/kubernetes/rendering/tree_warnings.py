@@ -23,7 +23,7 @@ from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KindName, Manifest, 
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.rendering.selection import TargetReleases, excluded_source_directories
-from nyl.project.files.trees import RecordingTree
+from nyl.project.files.recorded_reads import RecordingTree
 from nyl.project.parsing.envelopes import split_documents
 
 _MAX_APPLICATION_BYTES = 10_000_000

@@ -3,7 +3,8 @@ from collections.abc import Callable
 import pytest
 from msgspec import msgpack
 
-from nyl.project.files.trees import RecordingTree, TreeReads, WholeTree
+from nyl.project.files.recorded_reads import RecordingTree, TreeReads
+from nyl.project.files.trees import WholeTree
 from tests.support.kubernetes.charts import MemoryTree
 
 FILES = {"a.yaml": "a", "charts/web/values.yaml": "x", "notes.txt": "n"}
