@@ -8,7 +8,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity
-from nyl.units.streams import UnitLogs
+from nyl.units.log_files import UnitLogs
 
 
 def test_lines_are_appended_across_invocations(tmp_path: Path) -> None:

@@ -43,7 +43,7 @@ from nyl.state.leasing.release import Released
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import Hold
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
-from nyl.units.streams import UnitLogs
+from nyl.units.log_files import UnitLogs
 
 _NO_COMMITS = Landed(desired=None, observed=None)
 
