@@ -28,7 +28,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CANCELLING_SIGNALS
-from nyl.core.process.supervision import group_is_alive, signal_group, start_detached
+from nyl.core.process.groups import group_is_alive, signal_group, start_detached
 from nyl.core.structs import replace
 from nyl.core.tracing import trace_command
 from nyl.git.refs import without_credentials

@@ -11,8 +11,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
+from nyl.core.process.groups import signal_group, start_detached
 from nyl.core.process.scratch import inherited_locks
-from nyl.core.process.supervision import Supervision, ToolCall, signal_group, start_detached
+from nyl.core.process.supervision import Supervision, ToolCall
 from nyl.core.process.watchdog import open_pipe, watchdog
 from nyl.core.tool_result import NOT_ON_PATH, ToolResult
 from nyl.core.tracing import trace_command

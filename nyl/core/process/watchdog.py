@@ -16,8 +16,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from nyl.core.process.cancellation import CancellationToken
+from nyl.core.process.groups import start_detached
 from nyl.core.process.scratch import duplicated_locks
-from nyl.core.process.supervision import Supervision, ToolCall, start_detached
+from nyl.core.process.supervision import Supervision, ToolCall
 
 _SCRIPT = 'read -r tool; read -r _; exec "$@" "$tool"'
 """nyl writes only the tool's process ID, so the second `read` returns when nyl has exited."""

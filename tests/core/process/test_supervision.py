@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from nyl.core.process.cancellation import CANCELLING_SIGNALS, CancellationToken
-from nyl.core.process.supervision import ToolCall, start_detached
+from nyl.core.process.groups import start_detached
+from nyl.core.process.supervision import ToolCall
 from nyl.core.process.tools import run_tool
 from nyl.core.tool_result import ToolResult
 from nyl.git.process import Gateway

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from nyl.core.process.groups import group_is_alive
 from nyl.core.process.scratch import sweep
-from nyl.core.process.supervision import group_is_alive
 from tests.support.faults.gates import wait_until
 
 _NYL = """
