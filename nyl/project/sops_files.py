@@ -15,7 +15,8 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
 from nyl.git.trees import is_pointer
-from nyl.project.secrets import MERGE_CONFLICT, SOPS_MARKER, secret_values
+from nyl.project.secret_formats import secret_values
+from nyl.project.secrets import MERGE_CONFLICT, SOPS_MARKER
 
 _ENCRYPTED = re.compile(r"ENC\[\w+,data:[^,]*,iv:(?P<version>[^,]{6})")
 """A secret's version is the first six characters of its IV."""

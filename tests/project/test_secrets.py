@@ -10,7 +10,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.tool_result import ExitCodeError
 from nyl.project.config import SecretsConfig, SecretsProviderKind
-from nyl.project.secrets import RunProgram, SecretsProvider, read_sops, secret_values, secrets_provider
+from nyl.project.secret_formats import secret_values
+from nyl.project.secrets import RunProgram, SecretsProvider, read_sops, secrets_provider
 from nyl.units.admission import admit_unit
 from nyl.units.remedies import remedy
 from tests.project.repositories import commit_all, new_repository

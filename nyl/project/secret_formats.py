@@ -1,0 +1,89 @@
+"""Parse secrets."""
+
+import io
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.text import text_problem
+from nyl.core.tool_result import UNREADABLE_SECRETS
+
+_DOTENV = re.compile(rb"(?:\xef\xbb\xbf)?(?:\s|#[^\n]*\n)*(?:export[ \t]+)?[\w.-]+[ \t]*=")
+"""Matches text whose first entry is `KEY=`."""
+_QUOTED_VALUE = re.compile(r"""[^=]*=[^\S\n]*(["'])((?:\\.|(?!\1)[^\\])*)\1""", re.DOTALL)
+"""Matches `KEY="value"` or `KEY='value'`, and captures the quote and the text inside the quotes."""
+_ESCAPES = {'"': {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}, "'": {"'": "'"}}
+"""The escape sequences inside each kind of quotes."""
+
+
+def secret_values(data: bytes, what: str) -> dict[str, str]:
+    """Parse secrets from .env, YAML or JSON. `what` describes the source in errors. Raises NYL-SECRET-UNAVAILABLE.
+
+    `db: {port: 5432}` becomes `{"db.port": "5432"}`. Booleans become strings too. Nulls and lists are skipped, and so
+    are floats, because a parsed float may not convert back to the text in the file.
+    """
+    from nyl.core.yaml.io import load_documents
+
+    if _DOTENV.match(data):
+        return _dotenv_values(data, what)
+    try:
+        documents = load_documents(data, "secrets", keep_spelling=True)
+    except NylError as error:
+        location = error.diagnostic.location
+        line = f", line {location.line}," if location and location.line else ""
+        raise unavailable(f"{what}{line} is not valid YAML or JSON", "write each entry as `key: 'value'`") from None
+    value = documents[0].value if len(documents) == 1 else None
+    if not isinstance(value, dict):
+        raise unavailable(
+            f"{what} must be a single mapping of keys to values", "use KEY=value lines, a YAML mapping or a JSON object"
+        )
+    return dict(_flatten(value, ""))
+
+
+def _dotenv_values(data: bytes, what: str) -> dict[str, str]:
+    """Parse `KEY=value` lines. Variables are not expanded, because passwords can contain `$`."""
+    from dotenv.parser import parse_stream
+
+    if text_problem(data) is not None:
+        raise unavailable(f"{what} is not UTF-8 text", "save it as UTF-8")
+    values = {}
+    for binding in parse_stream(io.StringIO(data.decode("utf-8-sig"), newline=None)):
+        if binding.error:
+            text = binding.original.string
+            leading_whitespace = text.removesuffix(text.lstrip())
+            line = binding.original.line + leading_whitespace.count("\n")
+            raise unavailable(f"{what}, line {line}, is not a valid .env entry", "write KEY=value and close all quotes")
+        if binding.key is not None and binding.value is not None:
+            values[binding.key] = _quoted_value(binding.original.string) or binding.value
+    return values
+
+
+def _quoted_value(entry: str) -> str | None:
+    """Return the value of a quoted entry such as `KEY="a\\nb"`, or None if it has no quotes.
+
+    This decodes only `_ESCAPES`. python-dotenv also decodes sequences such as `\\b`, which would corrupt a password.
+    """
+    match = _QUOTED_VALUE.match(entry)
+    if match is None:
+        return None
+    quote, text = match.groups()
+    escapes = _ESCAPES[quote]
+    return re.sub(r"\\(.)", lambda escape: escapes.get(escape[1], escape[0]), text)
+
+
+def unavailable(sentence: str, fix: str) -> NylError:
+    """Return a NYL-SECRET-UNAVAILABLE error. `sentence` has no final period."""
+    return NylError(Code.SECRET_UNAVAILABLE, f"{UNREADABLE_SECRETS}: {sentence}.", fix)
+
+
+def _flatten(value: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]:
+    for key, item in value.items():
+        name = prefix + key
+        if isinstance(item, dict):
+            yield from _flatten(item, name + ".")
+        elif isinstance(item, bool):
+            yield name, "true" if item else "false"
+        elif isinstance(item, str | int):
+            yield name, str(item)
