@@ -13,7 +13,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.prepare.worktree_sources import worktree_source_tree
-from nyl.project.parsing.envelopes import has_template_tags
+from nyl.project.parsing.template_tags import has_template_tags
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.terragrunt.directories import stack_directories
 from nyl.units.terraform.discovery import Role, classify_modules, source_files

@@ -27,7 +27,7 @@ from nyl.kubernetes.adoption.applications import DeclaredApplicationSource, Helm
 from nyl.kubernetes.adoption.drafts import Checkout, Draft, ReviewNote, SourceAccess, repository_path
 from nyl.kubernetes.expansion.chart_references import is_exact_version
 from nyl.project.loading.group_defaults import deep_merge
-from nyl.project.parsing.envelopes import has_template_tags
+from nyl.project.parsing.template_tags import has_template_tags
 
 _SEGMENT = re.compile(r"((?:[^.\[\]=,\\]|\\.)+)((?:\[\d{1,4}\])*)(?:\.(?=.)|\Z)")
 """One key of a parameter's name and its list indexes, such as `hosts[0].` in `hosts[0].name`."""

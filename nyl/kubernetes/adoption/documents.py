@@ -20,8 +20,8 @@ from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.catalog.applications import finalizers
 from nyl.kubernetes.catalog.options import merged_options
 from nyl.kubernetes.model.resources import ApplicationDeletionPolicy, ResourcePolicy, SyncDefaults
-from nyl.project.parsing.envelopes import has_template_tags
 from nyl.project.parsing.kind_schemas import rendered_schema
+from nyl.project.parsing.template_tags import has_template_tags
 
 _CASCADE = finalizers(ApplicationDeletionPolicy.FOREGROUND)[0]
 _DELETION_POLICIES = {_CASCADE: None, f"{_CASCADE}/foreground": None, f"{_CASCADE}/background": "Background"}

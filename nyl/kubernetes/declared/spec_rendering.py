@@ -21,8 +21,8 @@ from nyl.core.schemas import Validator
 from nyl.kubernetes.declared.targets import EffectiveTarget
 from nyl.kubernetes.model.manifests import digest_of
 from nyl.kubernetes.model.resources import GroupDocument
-from nyl.project.parsing.envelopes import has_template_tags
 from nyl.project.parsing.kind_schemas import rendered_schema
+from nyl.project.parsing.template_tags import has_template_tags
 from nyl.project.parsing.values import ValidatedResource, resource_error, schema_errors
 from nyl.project.templating.problems import report_problems
 from nyl.project.templating.specs import SpecLines, parse_spec

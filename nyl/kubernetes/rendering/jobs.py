@@ -21,7 +21,7 @@ from nyl.kubernetes.model.layout import RenderedRelease
 from nyl.kubernetes.model.resources import ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.rendering.previews import PreviewScope
 from nyl.project.files.trees import WholeTree
-from nyl.project.parsing.envelopes import has_template_tags
+from nyl.project.parsing.template_tags import has_template_tags
 from nyl.project.templating.problems import report_problems
 from nyl.project.templating.templates import line_excerpt
 

@@ -13,7 +13,8 @@ from nyl.core.diagnostics import NylError
 from nyl.git.repository import Repository
 from nyl.project.config import FILE_NAME, load_config
 from nyl.project.files.paths import excluded_directories
-from nyl.project.parsing.envelopes import RawDocument, decode, has_template_tags, split_documents, split_unit
+from nyl.project.parsing.envelopes import RawDocument, decode, split_documents, split_unit
+from nyl.project.parsing.template_tags import has_template_tags
 from nyl.project.resources import KUBERNETES, RESOURCES
 
 UNIT = "Unit"

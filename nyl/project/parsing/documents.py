@@ -25,7 +25,7 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.core.pointers import get
 from nyl.git.trees import is_pointer
 from nyl.project.parsing.envelope_scan import has_mistyped
-from nyl.project.parsing.envelopes import RawDocument, UnitText, decode, has_template_tags, split_documents, split_unit
+from nyl.project.parsing.envelopes import RawDocument, UnitText, decode, split_documents, split_unit
 from nyl.project.parsing.kind_schemas import (
     envelope_schema,
     literal_schema,
@@ -34,6 +34,7 @@ from nyl.project.parsing.kind_schemas import (
     static_kinds,
     unknown_kind,
 )
+from nyl.project.parsing.template_tags import has_template_tags
 from nyl.project.parsing.values import (
     DocumentLines,
     ValidatedResource,

@@ -20,8 +20,9 @@ from typing import Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
-from nyl.project.parsing.envelopes import RawDocument, has_active_tags, has_template_tags, split_unit
+from nyl.project.parsing.envelopes import RawDocument, split_unit
 from nyl.project.parsing.kind_schemas import literal_schema, resource_schema
+from nyl.project.parsing.template_tags import has_active_tags, has_template_tags
 from nyl.project.parsing.values import DocumentLines, parse_text, value_problems
 from nyl.project.resources import RELEASES, ReleaseRecord
 

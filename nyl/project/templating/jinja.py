@@ -26,7 +26,7 @@ from msgspec import Struct
 from nyl.core.structs import replace
 from nyl.core.text import nearest
 from nyl.core.yaml.scalars import ScalarRules, StrictRules
-from nyl.project.parsing.envelopes import without_commented_expressions
+from nyl.project.parsing.template_tags import without_commented_expressions
 from nyl.project.templating.drafts import PLACEHOLDERS, Printer
 from nyl.project.templating.escaping import Insertion
 from nyl.project.templating.limits import MAX_STEPS, LimitedEnvironment

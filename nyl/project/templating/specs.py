@@ -16,8 +16,8 @@ from nyl.core.diagnostics import NylError, Problems
 from nyl.core.pointers import join, lies_in, split
 from nyl.core.text import nearest
 from nyl.core.yaml.scalars import YamlError
-from nyl.project.parsing.envelopes import has_template_tags
 from nyl.project.parsing.kind_schemas import spec_schema
+from nyl.project.parsing.template_tags import has_template_tags
 from nyl.project.parsing.values import (
     DURATION_FIX,
     NOT_A_MAPPING,

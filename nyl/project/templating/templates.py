@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.project.parsing.envelopes import has_template_tags
+from nyl.project.parsing.template_tags import has_template_tags
 from nyl.project.templating.problems import ValueProblem
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from nyl.project.parsing.envelopes import has_template_tags
+from nyl.project.parsing.template_tags import has_template_tags
 
 _SHELL_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))")  # `${NAME}` or `$NAME`
 _ALLOWED_ENV_NAME = re.compile(r"(?!NYL_|TF_(?!VAR_))[A-Za-z_]\w*")  # no `NYL_*` or `TF_*`, except `TF_VAR_*`

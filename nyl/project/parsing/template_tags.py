@@ -1,0 +1,74 @@
+"""Find Jinja tags in YAML."""
+
+import re
+from collections.abc import Callable
+
+from nyl.core.yaml.spans import scan_spans
+
+_TAG_START = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
+"""Matches the start of a Jinja tag, but not the shell's `${#name}`."""
+
+_WHOLE_BLOCK = r"\{%[-+]?\s*(raw|macro|call|filter|set(?=\s+\w+\s*[-|%]))\b.*?\{%[-+]?\s*end\1\b.*?%\}"
+"""Matches a whole block such as `{% macro %}...{% endmacro %}` or `{% set a %}...{% endset %}`, but not `set a = 1`.
+
+Its text may be inserted anywhere, so a `#` in it need not start a YAML comment.
+"""
+_STATEMENT = re.compile(rf"{_WHOLE_BLOCK}|\{{%.*?%\}}|(?<!\$)\{{#.*?#\}}", re.DOTALL)
+"""Matches a `_WHOLE_BLOCK` block, any other `{% ... %}`, or a Jinja comment."""
+_EXPRESSION = re.compile(r"\{\{.*?(?:\}\}|$)", re.MULTILINE)
+_ANY_TAG = re.compile(f"{_STATEMENT.pattern}|{_EXPRESSION.pattern}")
+
+
+def has_template_tags(text: str) -> bool:
+    """Return whether the text contains a Jinja tag."""
+    return _TAG_START.search(text) is not None
+
+
+def has_active_tags(text: str) -> bool:
+    """Like `has_template_tags`, but ignore an expression in a YAML comment, as in `size: 1  # {{ values.size }}`."""
+    if not has_template_tags(text):
+        return False
+
+    return has_template_tags(without_commented_expressions(text))
+
+
+def without_commented_expressions(text: str) -> str:
+    """Remove each `{{ ... }}` from the YAML comments. Any `{% ... %}` and the line numbers are preserved."""
+    return _replace_spans(text, "comment", lambda comment: _ANY_TAG.sub(_drop_expression, comment))
+
+
+def _replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
+    """Apply `replace` to each YAML "comment" or "alias" in a template, as `kind` selects.
+
+    The YAML scanner does not know Jinja, so it reads a copy in which each tag is masked by as many other characters.
+    The offsets that it reports are therefore valid in `text`.
+    """
+    masked = _EXPRESSION.sub(_mask_expression, _STATEMENT.sub(_mask_statement, text))
+    parts = []
+    position = 0
+    for span in scan_spans(masked):
+        # Only the first line of a block scalar can have a comment, as in `script: |  # comment`, so only it is passed.
+        if span.kind == kind or (span.kind == "block" and kind == "comment"):
+            first_line = text[span.start : span.end].partition("\n")[0]
+            parts += [text[position : span.start], replace(first_line)]
+            position = span.start + len(first_line)
+    return "".join(parts) + text[position:]
+
+
+def _mask_expression(tag: re.Match[str]) -> str:
+    """Replace `{{ a }}` with `xxxxxxx`, a plain scalar."""
+    width = len(tag[0])
+    starts_line = tag.string.endswith("\n", 0, tag.start())
+    if starts_line:  # The expression may supply its own indentation, so the mask is indented too.
+        return "x".rjust(width)
+    return "x" * width
+
+
+def _mask_statement(tag: re.Match[str]) -> str:
+    """Replace `{% ... %}` with spaces. Before a `#`, use `x` instead, because ` #` would start a YAML comment."""
+    filler = "x" if tag.string.startswith("#", tag.end()) else " "
+    return re.sub(".", filler, tag[0])
+
+
+def _drop_expression(tag: re.Match[str]) -> str:
+    return "" if tag[0].startswith("{{") else tag[0]
