@@ -25,8 +25,8 @@ from nyl.state.model.documents import ConditionState, ObservedUnit
 from nyl.state.model.lease import dead_runs, recorded_runs, successor
 from nyl.state.model.renaming import with_stored_names
 from nyl.state.model.snapshot import Batch, RunRef, StateSnapshot
-from nyl.state.storage.coordination import RunLayout
 from nyl.state.storage.push_errors import contended
+from nyl.state.storage.run_parts import RunLayout
 from nyl.state.storage.writer import Committer
 from nyl.state.store import StateStore
 

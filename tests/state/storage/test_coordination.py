@@ -8,20 +8,19 @@ import pytest
 from nyl.core.diagnostics import NylError
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.snapshot import Batch
-from nyl.state.storage import coordination
-from nyl.state.storage import coordination as run_layout
+from nyl.state.storage import coordination, run_parts
 from tests.state.worlds import desired, observed
 
 
 def test_directories_do_not_grow_with_the_run():
-    files = run_layout.RunLayout().files(Batch({f"u{n}": Checkpoint(observed(f"u{n}")) for n in range(1200)}))
+    files = run_parts.RunLayout().files(Batch({f"u{n}": Checkpoint(observed(f"u{n}")) for n in range(1200)}))
     assert sorted(Counter(map(dirname, files)).values()) == [100, 100, 1001]
 
 
 @pytest.fixture
 def large_run(alice, monkeypatch):
-    monkeypatch.setattr(run_layout, "ROOT_UNITS", 1)
-    monkeypatch.setattr(run_layout, "PART_UNITS", 2)
+    monkeypatch.setattr(run_parts, "ROOT_UNITS", 1)
+    monkeypatch.setattr(run_parts, "PART_UNITS", 2)
     session = alice.take()
     session.checkpoint(Batch(starting={name: desired(name) for name in "abcd"}))
     session.checkpoint(Batch({name: Checkpoint(observed(name), effects=False) for name in "dca"}))
