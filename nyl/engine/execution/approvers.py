@@ -90,7 +90,7 @@ def _approver_sources(
 
 
 def _program_runner(workspace: Workspace, variables: Mapping[str, str]) -> _RunProgram:
-    from nyl.units.commands.steps import ProjectPrograms
+    from nyl.units.commands.project_programs import ProjectPrograms
 
     environ = {**workspace.environ, **variables}
     return ProjectPrograms(workspace.folder, environ, workspace.cancellation, _LOOKUP_GRACE_SECONDS)

@@ -449,7 +449,7 @@ def project_secrets(workspace: Workspace, environment: str | None = None) -> Sec
         environ = {**environ, "NYL_ENVIRONMENT": scope}
 
     def run(argv: Sequence[str], seconds: float) -> bytes:
-        from nyl.units.commands.steps import ProjectPrograms
+        from nyl.units.commands.project_programs import ProjectPrograms
 
         return ProjectPrograms(workspace.folder, environ, workspace.cancellation)(argv, seconds)
 

@@ -8,7 +8,6 @@ A *step* is a field of a Command that contains a program, such as `command: ./de
 belong to no unit, such as the secrets command.
 """
 
-import errno
 import hashlib
 import json
 import os
@@ -27,11 +26,8 @@ from msgspec import Struct
 from nyl.core.clock import format_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.process.cancellation import CancellationToken
-from nyl.core.process.supervision import GRACE_SECONDS, MAX_CAPTURED_BYTES, ToolCall
-from nyl.core.process.tools import run_tool
 from nyl.core.structs import replace
-from nyl.core.tool_result import ExitCodeError, ToolResult
+from nyl.core.tool_result import ToolResult
 from nyl.units.admission import as_string
 from nyl.units.context import UnitContext, capturing_script
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
@@ -68,38 +64,6 @@ class StepFiles(Struct, frozen=True):
         }
         optional = {"NYL_RECEIPT": self.receipt, "NYL_ATTESTATIONS": self.attestations}
         return variables | {name: str(path) for name, path in optional.items() if path is not None}
-
-
-class ProjectPrograms(Struct, frozen=True):
-    """Runs programs in the project directory with the runner's environment, except variables set by Git hooks."""
-
-    folder: Path
-    environ: Mapping[str, str]
-    cancellation: CancellationToken
-    grace: float = GRACE_SECONDS
-    """Seconds between asking a program to stop and killing it."""
-
-    def __call__(self, argv: Sequence[str], seconds: float) -> bytes:
-        """Return a program's stdout. Its stderr is discarded because it may contain secrets.
-
-        Raises TimeoutError, FileNotFoundError for a missing program, ChildProcessError for an unsuccessful exit, and
-        OSError otherwise. Error messages never include the program's output.
-        """
-        call = ToolCall(
-            argv=tuple(argv),
-            cwd=self.folder,
-            variables=_without_hook_variables(self.environ),
-            public=lambda _output: None,
-            cancellation=self.cancellation,
-            deadline=time.monotonic() + seconds,
-            grace=self.grace,
-            capture_stdout=True,
-        )
-        result = run_tool(call)
-        error = _start_problem(argv[0], result)
-        if error is not None:
-            raise error
-        return result.stdout
 
 
 def prepare_step(temporary: Path, values: Mapping[str, Any], receipt: ReceiptFacts | None = None) -> StepFiles:
@@ -344,30 +308,4 @@ def _fingerprint_problem(result: ToolResult, limit: timedelta) -> str | None:
         return "was killed"
     if result.exit_code != 0:
         return f"exited with code {result.exit_code}"
-    return None
-
-
-def _without_hook_variables(environ: Mapping[str, str]) -> dict[str, str]:
-    """Remove the GIT_* variables that nyl also hides from Git, such as the GIT_DIR that Git sets for a hook."""
-    from nyl.git.variables import git_environment
-
-    kept = git_environment(environ)
-    return {name: value for name, value in environ.items() if not name.startswith("GIT_") or name in kept}
-
-
-def _start_problem(program: str, result: ToolResult) -> OSError | None:
-    """Return the error that `ProjectPrograms` raises for a result, or None if the program succeeded."""
-    if result.timed_out:
-        return TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT), program)
-    if result.cancelled:
-        return ChildProcessError(f"the run was cancelled while {program} ran")
-    if result.start_error is not None:
-        kind = FileNotFoundError if result.missing else OSError
-        return kind(f"{program} could not be started: {result.start_error}")
-    if result.exit_code is None:
-        return ChildProcessError(f"{program} was killed")
-    if result.exit_code != 0:
-        return ExitCodeError(program, result.exit_code)
-    if result.truncated:
-        return OSError(f"{program} printed more than {MAX_CAPTURED_BYTES // 1024**2} MiB")
     return None

@@ -13,7 +13,7 @@ from nyl.core.process.cancellation import CancellationToken
 from nyl.engine.execution.approvers import ProjectLookup, approver_of
 from nyl.engine.rules.approvers import Approver, ApproverIdentity, ApproverQuery, ApproverSources
 from nyl.git.config import Identity
-from nyl.units.commands.steps import ProjectPrograms
+from nyl.units.commands.project_programs import ProjectPrograms
 from tests.support.environment import SYSTEM_PATH
 
 USER = Identity("Dev", "dev@example.com")

@@ -15,7 +15,8 @@ from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.schemas import Validator
 from nyl.units.commands.driver import CommandDriver
-from nyl.units.commands.steps import ProjectPrograms, fingerprint
+from nyl.units.commands.project_programs import ProjectPrograms
+from nyl.units.commands.steps import fingerprint
 from nyl.units.driver import Capability, ReceiptFacts, RecoveryPolicy
 from nyl.units.outcomes import (
     Failed,
