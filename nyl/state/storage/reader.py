@@ -20,14 +20,11 @@ one role form a `Section`, which is read in one batch and has these keys:
     STATE                             the side, as `FileRole.DESIRED` or `FileRole.OBSERVED`; each has a state.yaml
 """
 
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
-from typing import Any, Generic, TypeVar
-from zlib import crc32
+from collections.abc import Iterable, Mapping
+from typing import Any, TypeVar
 
-from msgspec import DecodeError, Struct, json, structs
+from msgspec import Struct
 
-from nyl import __version__
 from nyl.core.cache import Cache, CacheTable
 from nyl.core.canonical import digest
 from nyl.core.diagnostics import NylError
@@ -52,16 +49,10 @@ from nyl.state.model.paths import DESIRED_ROLES, OBSERVED_ROLES, FileRole, State
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import Transition
 from nyl.state.storage import codec
+from nyl.state.storage.cached_state import CachedState, Section, StateCache, TreeIds
 from nyl.state.storage.codec import Codec, Origin, check_environment, check_unit, corrupt
 
 _T = TypeVar("_T")
-
-# The cache's version has a checksum of the documents' field names, so that adding a field invalidates cached states.
-_DOCUMENT_MODULES = (model.__name__, Attestations.__module__, PromotionRecord.__module__)
-_DOCUMENT_FIELDS = [
-    kind.__struct_fields__ for kind in model.Document.__subclasses__() if kind.__module__ in _DOCUMENT_MODULES
-]
-_CACHE_VERSION = f"{__version__}/{crc32(repr(sorted(_DOCUMENT_FIELDS)).encode()):08x}"
 
 _ENVIRONMENT_KEY = ""
 """The key of environment.yaml, which has neither a unit nor a name."""
@@ -72,35 +63,6 @@ ROLES_OF = {
     FileRole.OBSERVED: OBSERVED_ROLES - {FileRole.ARTIFACT},
 }
 """The roles of the files to read from each side. Artifacts are left out, because `artifact` reads them on demand."""
-
-TreeIds = tuple[str | None, str | None]
-"""The state directory's Git tree IDs on the desired and the observed side. Any change to the state changes one."""
-
-
-class Section(Struct, Generic[_T], frozen=True):
-    """The documents of one kind and their blob ids, both by key."""
-
-    blobs: Mapping[str, str] = {}
-    documents: Mapping[str, _T] = {}
-
-
-class CachedState(Struct, frozen=True):
-    """All of an environment's documents in two trees. Empty if `trees` is None."""
-
-    trees: TreeIds | None = None
-    states: Section[model.StateRecord] = Section()
-    environments: Section[model.EnvironmentRecord] = Section()
-    desired: Section[model.DesiredUnit] = Section()
-    observed: Section[model.ObservedUnit] = Section()
-    observations: Section[model.Observation] = Section()
-    attestations: Section[Attestations] = Section()
-    promotions: Section[PromotionRecord] = Section()
-
-    def documents(self) -> Iterator[object]:
-        """Yield the documents of all sections."""
-        for value in structs.astuple(self):
-            if isinstance(value, Section):
-                yield from value.documents.values()
 
 
 class StoredFile(Struct, frozen=True):
@@ -422,25 +384,6 @@ class DocumentReader:
         return value
 
 
-class StateCache:
-    """Caches the state that was last read or written for one environment."""
-
-    def __init__(self, cache: Cache, environment: str) -> None:
-        # Store JSON, because the table's own format cannot hold a state that has an integer over 64 bits.
-        self._table = CacheTable[bytes](cache, "states", _CACHE_VERSION, bytes)
-        self._environment = environment
-
-    def recall(self) -> CachedState:
-        """Return the cached state, or an empty state on a miss."""
-        return _decode_cached_state(self._table.get(self._environment) or b"")
-
-    def keep(self, state: CachedState) -> None:
-        """Replace the cached state, provided that it decodes to an equal value."""
-        # Decoding one document at a time avoids a second copy of the state, which would set a run's peak memory.
-        if all(_survives_json(document) for document in state.documents()):
-            self._table.put(self._environment, json.encode(state))
-
-
 def observations_by_unit(observations: Mapping[str, Observation]) -> dict[str, dict[ObservationType, Observation]]:
     """Group observations by unit and type."""
     by_unit: dict[str, dict[ObservationType, Observation]] = {}
@@ -467,19 +410,6 @@ def state_files(paths: StatePaths, desired: tuple[str, Tree], observed: tuple[st
             if file and file.role in ROLES_OF[side]:
                 files[file.role][_section_key(file, side)] = StoredFile(Origin(commit, path), entry.oid)
     return files
-
-
-def _decode_cached_state(data: bytes) -> CachedState:
-    with suppress(DecodeError):
-        return json.decode(data, type=CachedState)
-    return CachedState()
-
-
-def _survives_json(document: object) -> bool:
-    try:
-        return json.decode(json.encode(document), type=type(document)) == document
-    except DecodeError:
-        return False
 
 
 def _section_key(file: StateFile, side: FileRole) -> str:

@@ -33,7 +33,7 @@ from nyl.state.model.documents import (
     TeardownWait,
     Work,
 )
-from nyl.state.storage.reader import CachedState, Section, StateCache
+from nyl.state.storage.cached_state import CachedState, Section, StateCache
 from nyl.state.store import StateStore
 from tests.state.worlds import KEY, SOURCE, START, Runner, World, desired, identity, observed, transition
 

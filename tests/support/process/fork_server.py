@@ -249,9 +249,9 @@ def _fill_caches() -> None:
     import msgspec
 
     from nyl.state.model import documents
-    from nyl.state.storage import fields, reader
+    from nyl.state.storage import cached_state, fields
 
-    msgspec.json.Decoder(reader.CachedState)
+    msgspec.json.Decoder(cached_state.CachedState)
     for kind in vars(documents).values():
         if isinstance(kind, type) and issubclass(kind, msgspec.Struct) and kind.__module__ == documents.__name__:
             fields._layout(kind)

@@ -1,0 +1,84 @@
+"""Cache an environment's last state."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Generic, TypeVar
+from zlib import crc32
+
+from msgspec import DecodeError, Struct, json, structs
+
+from nyl import __version__
+from nyl.core.cache import Cache, CacheTable
+from nyl.state.model import documents as model
+from nyl.state.model.attestations import Attestations
+from nyl.state.model.promotions import PromotionRecord
+
+_T = TypeVar("_T")
+
+# The cache's version has a checksum of the documents' field names, so that adding a field invalidates cached states.
+_DOCUMENT_MODULES = (model.__name__, Attestations.__module__, PromotionRecord.__module__)
+_DOCUMENT_FIELDS = [
+    kind.__struct_fields__ for kind in model.Document.__subclasses__() if kind.__module__ in _DOCUMENT_MODULES
+]
+_CACHE_VERSION = f"{__version__}/{crc32(repr(sorted(_DOCUMENT_FIELDS)).encode()):08x}"
+
+TreeIds = tuple[str | None, str | None]
+"""The state directory's Git tree IDs on the desired and the observed side. Any change to the state changes one."""
+
+
+class Section(Struct, Generic[_T], frozen=True):
+    """The documents of one kind and their blob ids, both by key."""
+
+    blobs: Mapping[str, str] = {}
+    documents: Mapping[str, _T] = {}
+
+
+class CachedState(Struct, frozen=True):
+    """All of an environment's documents in two trees. Empty if `trees` is None."""
+
+    trees: TreeIds | None = None
+    states: Section[model.StateRecord] = Section()
+    environments: Section[model.EnvironmentRecord] = Section()
+    desired: Section[model.DesiredUnit] = Section()
+    observed: Section[model.ObservedUnit] = Section()
+    observations: Section[model.Observation] = Section()
+    attestations: Section[Attestations] = Section()
+    promotions: Section[PromotionRecord] = Section()
+
+    def documents(self) -> Iterator[object]:
+        """Yield the documents of all sections."""
+        for value in structs.astuple(self):
+            if isinstance(value, Section):
+                yield from value.documents.values()
+
+
+class StateCache:
+    """Caches the state that was last read or written for one environment."""
+
+    def __init__(self, cache: Cache, environment: str) -> None:
+        # Store JSON, because the table's own format cannot hold a state that has an integer over 64 bits.
+        self._table = CacheTable[bytes](cache, "states", _CACHE_VERSION, bytes)
+        self._environment = environment
+
+    def recall(self) -> CachedState:
+        """Return the cached state, or an empty state on a miss."""
+        return _decode_cached_state(self._table.get(self._environment) or b"")
+
+    def keep(self, state: CachedState) -> None:
+        """Replace the cached state, provided that it decodes to an equal value."""
+        # Decoding one document at a time avoids a second copy of the state, which would set a run's peak memory.
+        if all(_survives_json(document) for document in state.documents()):
+            self._table.put(self._environment, json.encode(state))
+
+
+def _decode_cached_state(data: bytes) -> CachedState:
+    with suppress(DecodeError):
+        return json.decode(data, type=CachedState)
+    return CachedState()
+
+
+def _survives_json(document: object) -> bool:
+    try:
+        return json.decode(json.encode(document), type=type(document)) == document
+    except DecodeError:
+        return False
