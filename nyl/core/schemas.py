@@ -4,10 +4,10 @@
     problem.message("spec")  # `spec.dependsOn` must be a list, not 'db'.
     problem.fix              # write `dependsOn: [db]`
 
-The `jsonschema` library finds the violations, and `_problems_from` translates each of its errors. In this module,
+The `jsonschema` library finds the violations, and `_problems_from` translates each of its errors. Each
 `error` is a `jsonschema.ValidationError`: `validator` is the violated keyword, such as `minimum`, `validator_value` is
 that keyword's setting, and `instance` is the user's value. For `oneOf` and `anyOf`, `context` has the errors of the
-alternatives. `_reason` describes the problem, and `_fix` or a `Corrector` suggests an edit.
+alternatives. A `Corrector` suggests edits that the schema accepts, such as the field that a typo was meant to be.
 """
 
 import re
@@ -17,7 +17,7 @@ from itertools import starmap
 from typing import TYPE_CHECKING, Any
 
 from nyl.core.pointers import field_path, join, split
-from nyl.core.schema_messages import _CUSTOM_REASON, _fix, _reason
+from nyl.core.schema_messages import CUSTOM_REASON, fix_for, reason_for
 from nyl.core.stray_text import NO_BREAK_SPACE, has_no_break_space
 
 if TYPE_CHECKING:
@@ -26,7 +26,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class SchemaProblem:
-    """A violation: a JSON pointer and a phrase such as `must be a string`."""
+    """A violation: a JSON pointer and a phrase such as `must be a string`. Show it with `message` and `fix`.
+
+    The field at `pointer` is unknown, or the mapping there lacks a field, or else its key or value is invalid.
+    """
 
     pointer: str
     reason: str
@@ -53,6 +56,7 @@ class SchemaProblem:
 
     @property
     def _has_no_break_space(self) -> bool:
+        """Whether a key in `pointer` has U+00A0, which looks like a space and is often pasted from a web page."""
         return any(map(has_no_break_space, split(self.pointer)))
 
     @property
@@ -162,7 +166,7 @@ def _problems_from(error: Any, make_corrector: Callable[[], "Corrector"]) -> Ite
     enclosing_keywords = list(error.absolute_schema_path)[-3:-1]
     is_invalid_key = "propertyNames" in enclosing_keywords and isinstance(value, str)
     if is_invalid_key:
-        yield SchemaProblem(join(pointer, value), _reason(error), lambda: make_corrector().wrong_key(value, schema))
+        yield SchemaProblem(join(pointer, value), reason_for(error), lambda: make_corrector().wrong_key(value, schema))
     elif error.validator == "additionalProperties" and error.validator_value is False:
         yield from map(unknown_field_problem, _unknown_fields(value, schema))
     elif alternative_errors := _closest_alternative_errors(error):
@@ -172,9 +176,9 @@ def _problems_from(error: Any, make_corrector: Callable[[], "Corrector"]) -> Ite
         yield from starmap(missing_field_problem, _missing_fields(error))
     elif error.validator == "type" and isinstance(value, str) and has_no_break_space(value):
         # With a no-break space after the colon, YAML reads `key: value` as one string instead of a mapping.
-        yield SchemaProblem(pointer, _reason(error), lambda: NO_BREAK_SPACE.fix)
+        yield SchemaProblem(pointer, reason_for(error), lambda: NO_BREAK_SPACE.fix)
     else:
-        yield SchemaProblem(pointer, _reason(error), lambda: _fix(error, make_corrector()))
+        yield SchemaProblem(pointer, reason_for(error), lambda: fix_for(error, make_corrector()))
 
 
 def _missing_fields(error: Any) -> Iterator[tuple[str, str]]:
@@ -205,10 +209,10 @@ def _unknown_fields(instance: Mapping[str, Any], schema: Mapping[str, Any]) -> I
             yield name
 
 
-def _unknown_hint(close: str | None, known: Mapping[str, Any]) -> str:
-    if close:
-        return f"did you mean `{close}`?"
-    return f"valid fields: {', '.join(sorted(known))}" if known else ""
+def _unknown_hint(similar: str | None, valid: Mapping[str, Any]) -> str:
+    if similar:
+        return f"did you mean `{similar}`?"
+    return f"valid fields: {', '.join(sorted(valid))}" if valid else ""
 
 
 def _closest_alternative_errors(error: Any) -> list[Any]:
@@ -216,7 +220,7 @@ def _closest_alternative_errors(error: Any) -> list[Any]:
 
     Return no errors if `error` itself should be reported: for another keyword, a custom reason, or no such alternative.
     """
-    if error.validator not in ("oneOf", "anyOf") or _CUSTOM_REASON in error.schema:
+    if error.validator not in ("oneOf", "anyOf") or CUSTOM_REASON in error.schema:
         return []
     by_alternative: dict[int, list[Any]] = {}
     for inner in error.context:

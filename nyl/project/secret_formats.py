@@ -1,4 +1,11 @@
-"""Parse secrets."""
+"""Parse the secrets in a file or a program's output. These three texts define the same secret:
+
+    db.port=5432                .env, recognized by a first entry that starts with `KEY=`
+    db: {port: 5432}            YAML
+    {"db": {"port": 5432}}      JSON
+
+`secret_values` returns `{"db.port": "5432"}` for each. Errors never quote the text, because it contains secrets.
+"""
 
 import io
 import re
@@ -10,8 +17,14 @@ from nyl.core.diagnostics import NylError
 from nyl.core.text import text_problem
 from nyl.core.tool_result import UNREADABLE_SECRETS
 
-_DOTENV = re.compile(rb"(?:\xef\xbb\xbf)?(?:\s|#[^\n]*\n)*(?:export[ \t]+)?[\w.-]+[ \t]*=")
-"""Matches text whose first entry is `KEY=`."""
+_DOTENV = re.compile(
+    rb"""
+    (?:\xef\xbb\xbf)?                       # a byte-order mark
+    (?:\s|\#[^\n]*\n)*                      # blank lines and comments
+    (?:export[ \t]+)? [\w.-]+ [ \t]* =      # KEY= or export KEY=
+    """,
+    re.VERBOSE,
+)
 _QUOTED_VALUE = re.compile(r"""[^=]*=[^\S\n]*(["'])((?:\\.|(?!\1)[^\\])*)\1""", re.DOTALL)
 """Matches `KEY="value"` or `KEY='value'`, and captures the quote and the text inside the quotes."""
 _ESCAPES = {'"': {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}, "'": {"'": "'"}}
@@ -21,8 +34,8 @@ _ESCAPES = {'"': {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}, "'": {
 def secret_values(data: bytes, what: str) -> dict[str, str]:
     """Parse secrets from .env, YAML or JSON. `what` describes the source in errors. Raises NYL-SECRET-UNAVAILABLE.
 
-    `db: {port: 5432}` becomes `{"db.port": "5432"}`. Booleans become strings too. Nulls and lists are skipped, and so
-    are floats, because a parsed float may not convert back to the text in the file.
+    Integers and booleans become strings. Nulls and lists are skipped, and so are floats, because a parsed float may not
+    convert back to the text in the file.
     """
     from nyl.core.yaml.io import load_documents
 
@@ -51,6 +64,7 @@ def _dotenv_values(data: bytes, what: str) -> dict[str, str]:
     values = {}
     for binding in parse_stream(io.StringIO(data.decode("utf-8-sig"), newline=None)):
         if binding.error:
+            # The parser counts the blank lines before an entry as its start, so skip them.
             text = binding.original.string
             leading_whitespace = text.removesuffix(text.lstrip())
             line = binding.original.line + leading_whitespace.count("\n")

@@ -1,8 +1,10 @@
 """Read secrets from environment variables, a Git-ignored file, sops or a command.
 
-`secrets_provider` creates the provider that [secrets] in nyl.toml selects, and callers then use `get(["db.password"])`.
+    provider = secrets_provider(config, ...)    # the one that [secrets] in nyl.toml selects
+    provider.get(["db.password"])               # {"db.password": "..."}, or {} if it is not set
+
 The `env` provider looks up `NYL_SECRET_DB_PASSWORD`. The others read all their secrets when a unit first needs one,
-with `read_file`, `read_sops` or `read_command`, and parse them with `secret_values`.
+with `read_file`, `read_sops` or `read_command`.
 
 Errors never include a secret's value or a program's output.
 """
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
 
 
 MERGE_CONFLICT = re.compile(r"^<{7} .*^>{7} ", re.MULTILINE | re.DOTALL)
+"""Matches Git's conflict markers, from `<<<<<<<` to `>>>>>>>`."""
 SOPS_MARKER = "ENC["
 """Starts each value that SOPS has encrypted. Every SOPS file has one, because its checksum is encrypted too."""
 
@@ -33,7 +36,7 @@ _SOPS_SUFFIXES = (".yaml", ".yml", ".json", ".env", ".ini")
 _SOPS_KEY_UNAVAILABLE = 128
 _SOPS_INTEGRITY_ERRORS = {24: "invalid MAC", 25: "invalid value", 51: "MAC mismatch", 52: "no MAC"}
 
-_PREFIX = "NYL_SECRET_"
+_VARIABLE_PREFIX = "NYL_SECRET_"
 _TIMEOUT_SECONDS = 60.0
 RunProgram = Callable[[Sequence[str], float], bytes]
 """Runs argv in the project directory with a timeout in seconds, and returns its stdout.
@@ -56,11 +59,10 @@ def secrets_provider(
     if config.provider is SecretsProviderKind.ENV:
         return VariableSecrets(environ)
     if config.has_placeholder:
-        # The file or command depends on the environment, but none is selected, as in `nyl render`. The provider then
-        # has no secrets. That is not an error, because Helm may be able to download a chart with its own credentials.
-        # `how_to_set` prints the following text after "set it in".
-        where_to_set = "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
-        return _ReadOnce(read=dict, source=where_to_set)
+        # The file or command depends on the environment, but none is selected, as in `nyl render`. Provide no secrets
+        # instead of failing, because Helm may be able to download a chart with its own credentials.
+        source = "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
+        return _ReadOnce(dict, source)
     if config.provider is SecretsProviderKind.COMMAND:
         return _ReadOnce(lambda: read_command(config.command, run), f"the output of {config.command[0]}")
     name = config.file or ""
@@ -83,7 +85,7 @@ class _ReadOnce:
 
     def __init__(self, read: Callable[[], Mapping[str, str]], source: str) -> None:
         self.source = source
-        """Completes the instruction "set it in ..." of `how_to_set`."""
+        """Where the secrets come from, such as `secrets.yaml`. `how_to_set` prints it after "set it in"."""
         self._read = read
         self._lock = threading.Lock()
         self._values: Mapping[str, str] | None = None
@@ -123,7 +125,7 @@ class VariableSecrets:
 
 def variable_of(key: str) -> str:
     """Return a key's environment variable: `db-password` is read from NYL_SECRET_DB_PASSWORD."""
-    return _PREFIX + re.sub(r"[^A-Za-z0-9]", "_", key).upper()
+    return _VARIABLE_PREFIX + re.sub(r"[^A-Za-z0-9]", "_", key).upper()
 
 
 def read_file(path: Path, repository: "Repository") -> dict[str, str]:
@@ -187,7 +189,8 @@ def _sops_error(name: str, exit_code: int, text: str | None) -> NylError:
         return unavailable(f"{name} was edited or merged without sops ({problem})", fix)
     if text is not None and SOPS_MARKER not in text:
         return unavailable(f"{name} is not encrypted", f"run `sops --encrypt --in-place {quoted}`")
-    if text and not name.endswith(_SOPS_SUFFIXES) and not text.lstrip().startswith("{"):
+    is_read_as_json = not name.endswith(_SOPS_SUFFIXES)
+    if is_read_as_json and text and not text.lstrip().startswith("{"):
         fix = "rename the file to end in .env, .yaml or .ini, and update `secrets.file` in nyl.toml"
         return unavailable(f"sops cannot determine the format of {name} from its suffix", fix)
     return unavailable(f"sops exited with code {exit_code} for {name}", see_error)

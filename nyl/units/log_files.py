@@ -1,4 +1,11 @@
-"""Write each unit's output to a file."""
+"""Write each unit's masked output to its own file, for `--unit-log-dir`.
+
+    logs = UnitLogs(Path("logs"))
+    with logs.sink("dev", "db") as log:
+        log("Apply complete!")      # appends the line to logs/dev/db.log
+
+Logging never affects a unit's outcome. A file that cannot be opened or written adds one warning to `logs.warnings`.
+"""
 
 import os
 import stat
@@ -12,10 +19,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 
 
 class UnitLogs:
-    """A directory of `<environment>/<unit>.log` files.
-
-    A file that cannot be opened or written adds one NYL-UNIT-LOG to `warnings`. Logging never affects a unit's outcome.
-    """
+    """A directory of `<environment>/<unit>.log` files. `warnings` has a NYL-UNIT-LOG for each file that failed."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -31,13 +35,14 @@ class UnitLog:
 
     def __init__(self, path: Path, environment: str, unit: str, warn: Callable[[Diagnostic], None]) -> None:
         self._path = path
-        self._subject = (environment, unit)
+        self._environment = environment
+        self._unit = unit
         self._warn = warn
         self._descriptor: int | None = None
         try:
-            self._descriptor = _open(path)
+            self._descriptor = _open_for_appending(path)
         except OSError as error:
-            self._disable("opened", error)
+            self._close_and_warn("opened", error)
 
     def __call__(self, line: str) -> None:
         """Append a line. The first error produces a warning and closes the log."""
@@ -48,7 +53,7 @@ class UnitLog:
             while remaining:
                 remaining = remaining[os.write(self._descriptor, remaining) :]
         except OSError as error:
-            self._disable("written", error)
+            self._close_and_warn("written", error)
 
     def close(self) -> None:
         """Close the file. May be called twice."""
@@ -63,9 +68,9 @@ class UnitLog:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         self.close()
 
-    def _disable(self, action: str, error: OSError) -> None:
+    def _close_and_warn(self, action: str, error: OSError) -> None:
         self.close()
-        environment, unit = self._subject
+        environment, unit = self._environment, self._unit
         self._warn(
             Diagnostic(
                 Code.UNIT_LOG,
@@ -78,7 +83,7 @@ class UnitLog:
         )
 
 
-def _open(path: Path) -> int:
+def _open_for_appending(path: Path) -> int:
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     # Without O_NONBLOCK, opening a named pipe would wait for a reader.
     flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC

@@ -1,8 +1,8 @@
-"""Mask a tool's output as it arrives, and show, shorten or log it in bounded memory.
+"""Mask a tool's output as it arrives, and show or shorten it in bounded memory.
 
 A stream receives chunks of bytes through `feed`, and then `close`. Choose one by the kind of output:
 
-* `Transcript` turns text for people into lines for a `Sink`. `LastLines` and `UnitLog` (`--unit-log-dir`) are sinks.
+* `Transcript` turns text for people into lines for a `Sink`. `LastLines` is a sink that keeps the last ones.
 * `TranslatedStream` does the same for machine-readable output, after a driver has translated each line.
 * `MaskedStream` passes on output that another program may read.
 
@@ -22,9 +22,9 @@ from nyl.core.masking import MASK, Masker
 from nyl.core.text import without_colours, without_moves
 
 LONGEST_LINE = 64 * 1024
-"""Lines with more characters are emitted in chunks."""
-_MAX_CHARACTERS = 32 * 1024 * 1024
-_MAX_LINES = 400_000
+"""Lines with more characters are shown in chunks."""
+_MAX_SHOWN_CHARACTERS = 32 * 1024 * 1024
+_MAX_SHOWN_LINES = 400_000
 """Output beyond these per-tool limits is read and counted, but not shown."""
 _TAIL_WIDTH = 300
 _TAIL_LINES = 100
@@ -33,7 +33,7 @@ _CONTROLS = re.compile(f"[{_CONTROL_BYTES.decode()}]")
 Sink = Callable[[str], None]
 """Receives one masked line without its newline."""
 LONGEST_MESSAGE = 64 * 1024 * 1024
-"""Lines with more bytes are shown untranslated, in chunks."""
+"""A `TranslatedStream` shows lines with more bytes untranslated, in chunks."""
 _LONGEST_COMMAND = 1024 * 1024
 """The limit for an `add-mask` line, which must be complete before its value can be masked."""
 
@@ -43,19 +43,19 @@ class MaskCommands:
 
     def __init__(self, masker: Masker) -> None:
         self._masker = masker
-        self._line = b""
+        self._unfinished_line = b""
 
     def feed(self, data: bytes) -> None:
         """Process the next chunk."""
-        data = self._line + data
+        data = self._unfinished_line + data
         end = max(data.rfind(b"\n"), data.rfind(b"\r")) + 1
         self._register(data[:end])
-        self._line = data[end : end + _LONGEST_COMMAND]
+        self._unfinished_line = data[end : end + _LONGEST_COMMAND]
 
     def close(self) -> None:
         """Process a last line that has no newline."""
-        self._register(self._line)
-        self._line = b""
+        self._register(self._unfinished_line)
+        self._unfinished_line = b""
 
     def _register(self, lines: bytes) -> None:
         if values := requested_values(lines.decode(errors="replace")):
@@ -110,51 +110,52 @@ class Transcript:
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
         self._commands = MaskCommands(masker)
         self._buffer = ""
-        self._lines_left = _MAX_LINES
-        self._characters_left = _MAX_CHARACTERS
+        self._lines_left = _MAX_SHOWN_LINES
+        self._characters_left = _MAX_SHOWN_CHARACTERS
         self._dropped_bytes = 0
 
     def feed(self, data: bytes) -> None:
         """Process the next chunk."""
         self._commands.feed(data)
-        if self._full:
+        if self._is_at_limit:
             self._dropped_bytes += len(data)
             return
-        self._process(self._buffer + self._decoder.decode(data))
+        self._show_complete_lines(self._buffer + self._decoder.decode(data))
 
     def close(self) -> None:
         """Flush the last line and report how much output was dropped."""
         self._commands.close()
-        if self._full:
+        if self._is_at_limit:
             self._dropped_bytes += len(self._buffer.encode())
         else:
-            self._process(self._buffer + self._decoder.decode(b"", True), last=True)
+            self._show_complete_lines(self._buffer + self._decoder.decode(b"", True), last=True)
             if self._buffer:
-                self._emit_lines(self._buffer)
+                self._mask_and_show(self._buffer)
         self._buffer = ""
         if self._dropped_bytes:
-            self._call(f"(nyl: {self._dropped_bytes} further bytes of output are not shown)")
+            self._send_to_sink(f"(nyl: {self._dropped_bytes} further bytes of output are not shown)")
 
     @property
-    def _full(self) -> bool:
+    def _is_at_limit(self) -> bool:
         return self._lines_left <= 0 or self._characters_left <= 0
 
-    def _process(self, text: str, *, last: bool = False) -> None:
+    def _show_complete_lines(self, text: str, *, last: bool = False) -> None:
         # A trailing carriage return may be the first half of a CRLF.
-        half = "\r" if text.endswith("\r") and not last else ""
-        text = text.removesuffix(half).replace("\r\n", "\n").replace("\r", "\n")
-        complete, end, rest = text.rpartition("\n")
-        if end:
-            self._emit_lines(complete)
-        # Emit an overlong line in chunks. `split` holds back the end of each chunk, where a secret may start.
+        pending_cr = "\r" if text.endswith("\r") and not last else ""
+        text = text.removesuffix(pending_cr).replace("\r\n", "\n").replace("\r", "\n")
+        complete, newline, rest = text.rpartition("\n")
+        if newline:
+            self._mask_and_show(complete)
+        # Show an overlong line in chunks. `split` holds back the end of each chunk, where a secret may start. It
+        # holds back less than the longest secret, so a chunk of twice that length always makes progress.
         chunk_size = max(LONGEST_LINE, 2 * self._masker.longest)
-        while len(rest) > chunk_size and not self._full and not _is_unfinished_command(rest):
-            shown, kept = self._masker.split(without_moves(rest[:chunk_size]))
-            self._emit(shown)
-            rest = kept + rest[chunk_size:]
-        self._buffer = rest + half
+        while len(rest) > chunk_size and not self._is_at_limit and not _is_unfinished_command(rest):
+            shown, held_back = self._masker.split(without_moves(rest[:chunk_size]))
+            self._show_masked(shown)
+            rest = held_back + rest[chunk_size:]
+        self._buffer = rest + pending_cr
 
-    def _emit_lines(self, text: str) -> None:
+    def _mask_and_show(self, text: str) -> None:
         text = without_moves(text)
         if mentions_command(text):
             shown = [without_value(line, MASK) for line in text.split("\n") if not is_command(line)]
@@ -163,21 +164,21 @@ class Transcript:
             text = "\n".join(shown)
         lines = self._masker.mask(text).split("\n")
         for index, line in enumerate(lines):
-            if self._full:
+            if self._is_at_limit:
                 self._dropped_bytes += sum(len(dropped.encode()) + 1 for dropped in lines[index:])
                 return
             if len(line) > LONGEST_LINE:
                 for start in range(0, len(line), LONGEST_LINE):
-                    self._emit(line[start : start + LONGEST_LINE])
+                    self._show_masked(line[start : start + LONGEST_LINE])
             else:
-                self._emit(line)
+                self._show_masked(line)
 
-    def _emit(self, line: str) -> None:
+    def _show_masked(self, line: str) -> None:
         self._lines_left -= 1
         self._characters_left -= len(line)
-        self._call(_CONTROLS.sub("\ufffd", line))
+        self._send_to_sink(_CONTROLS.sub("\ufffd", line))
 
-    def _call(self, line: str) -> None:
+    def _send_to_sink(self, line: str) -> None:
         if self._sink is None:
             return
         try:
@@ -201,14 +202,14 @@ class MaskedStream:
 
     def feed(self, data: bytes) -> None:
         """Process the next chunk."""
-        complete, end, rest = (self._buffer + self._decoder.decode(data)).rpartition("\n")
-        if end:
-            self._write(self._shown(complete + end))
+        complete, newline, rest = (self._buffer + self._decoder.decode(data)).rpartition("\n")
+        if newline:
+            self._write(self._masked(complete + newline))
         chunk_size = max(LONGEST_LINE, 2 * self._masker.longest)
         while len(rest) > chunk_size and not _is_unfinished_command(rest):
-            shown, kept = self._masker.split(without_moves(rest[:chunk_size]))
+            shown, held_back = self._masker.split(without_moves(rest[:chunk_size]))
             self._write(shown)
-            rest = kept + rest[chunk_size:]
+            rest = held_back + rest[chunk_size:]
         self._buffer = rest
 
     def close(self) -> None:
@@ -216,9 +217,9 @@ class MaskedStream:
         rest = self._buffer + self._decoder.decode(b"", True)
         self._buffer = ""
         if rest:
-            self._write(self._shown(rest))
+            self._write(self._masked(rest))
 
-    def _shown(self, text: str) -> str:
+    def _masked(self, text: str) -> str:
         if mentions_command(text):
             lines = text.splitlines(keepends=True)
             self._masker.request(requested_values("".join(filter(is_command, lines))))
@@ -234,36 +235,36 @@ class TranslatedStream:
 
     def __init__(self, translate: Callable[[bytes], str | None], sink: Sink, masker: Masker) -> None:
         self._translate = translate
-        self._shown = Transcript(sink, masker)
+        self._transcript = Transcript(sink, masker)
         self._buffer = bytearray()
 
     def feed(self, data: bytes) -> None:
         """Process the next chunk."""
-        complete, end, rest = data.rpartition(b"\n")
-        if not end:
+        complete, newline, rest = data.rpartition(b"\n")
+        if not newline:
             self._buffer += data
         else:
             for line in bytes(self._buffer + complete).split(b"\n"):
-                self._process(line)
+                self._show_translation(line)
             self._buffer = bytearray(rest)
         if len(self._buffer) > LONGEST_MESSAGE:
             for start in range(0, len(self._buffer), LONGEST_LINE):
-                self._shown.feed(bytes(self._buffer[start : start + LONGEST_LINE]))
+                self._transcript.feed(bytes(self._buffer[start : start + LONGEST_LINE]))
             self._buffer.clear()
 
     def close(self) -> None:
         """Flush the last line."""
         if self._buffer:
-            self._process(bytes(self._buffer))
-        self._shown.close()
+            self._show_translation(bytes(self._buffer))
+        self._transcript.close()
 
-    def _process(self, line: bytes) -> None:
+    def _show_translation(self, line: bytes) -> None:
         try:
             text = self._translate(line)
         except Exception:
             text = line.decode("utf-8", "replace")
         if text is not None:
-            self._shown.feed(f"{text}\n".encode("utf-8", "replace"))
+            self._transcript.feed(f"{text}\n".encode("utf-8", "replace"))
 
 
 def readable(output: bytes, masker: Masker) -> str:
@@ -317,4 +318,5 @@ class Excerpt:
 
 
 def _is_unfinished_command(line: str) -> bool:
+    """Return whether a line without its newline is an `add-mask` command, whose chunks would reveal the value."""
     return len(line) <= _LONGEST_COMMAND and is_command(line[:LONGEST_LINE])

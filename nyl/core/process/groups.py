@@ -1,4 +1,9 @@
-"""Start, signal and inspect process groups."""
+"""Start, signal and inspect the process group of a tool.
+
+A script may start children, such as `terraform` and its providers. The tool starts in a new session, so they all share
+a group whose ID is the tool's process ID. Start it with `start_detached`, stop the whole group with `signal_group`, and
+poll `group_is_alive` until it has exited.
+"""
 
 import os
 from collections.abc import Callable
@@ -14,16 +19,10 @@ _STAT_STATE = 0
 _STAT_PARENT = 1
 _STAT_GROUP = 2
 _STAT_FLAGS = 6
+_EXITED_STATES = ("Z", "X")  # zombie and dead
 # Linux's process flags: the process is exiting, and it has forked but not called exec.
 _PF_EXITING = 0x4
 _PF_FORKNOEXEC = 0x40
-
-
-def _is_running(pid: int) -> bool:
-    try:
-        return group_is_alive(os.getpgid(pid))
-    except ProcessLookupError:
-        return False
 
 
 def start_detached(start: Callable[[], Popen[bytes]]) -> Popen[bytes]:
@@ -58,22 +57,30 @@ def group_is_alive(group: int) -> bool:
     except PermissionError:
         return True
     try:
-        return any(member_of == group and state not in ("Z", "X") for state, member_of in _processes())
+        return any(member_of == group and state not in _EXITED_STATES for state, member_of in _states_and_groups())
     except OSError:  # Without /proc, a zombie counts until it is reaped.
         return True
 
 
-def _processes() -> list[tuple[str, int]]:
+def has_running_group(pid: int) -> bool:
+    """Check whether a process exists, and its group has a running process."""
+    try:
+        return group_is_alive(os.getpgid(pid))
+    except ProcessLookupError:
+        return False
+
+
+def _states_and_groups() -> list[tuple[str, int]]:
     """Return the state and group of every process. Raises OSError without /proc."""
     processes = []
     for process in _PROC.iterdir():
-        if process.name.isdigit() and (fields := _stat(process.name)):
+        if process.name.isdigit() and (fields := _stat_fields(process.name)):
             processes.append((fields[_STAT_STATE].decode(), int(fields[_STAT_GROUP])))
     return processes
 
 
 def _died_before_exec(pid: int) -> bool:
-    fields = _stat(str(pid))
+    fields = _stat_fields(str(pid))
     if not fields or int(fields[_STAT_PARENT]) != os.getpid():
         return False
     # PF_FORKNOEXEC is not enough: Popen can return during a successful exec, before the kernel has cleared that flag.
@@ -81,7 +88,7 @@ def _died_before_exec(pid: int) -> bool:
     return bool(flags & _PF_FORKNOEXEC and flags & _PF_EXITING)
 
 
-def _stat(pid: str) -> list[bytes]:
+def _stat_fields(pid: str) -> list[bytes]:
     """Return the fields of /proc/PID/stat after the program name, or none if the file cannot be read."""
     try:
         return (_PROC / pid / "stat").read_bytes().rpartition(b")")[2].split()

@@ -1,4 +1,16 @@
-"""Choose a mirror's credentials."""
+"""Choose the credentials with which a mirror fetches a repository other than the project's.
+
+Suppose that a GitHub job of `acme/app` fetches `acme/charts`. actions/checkout has stored a token in an HTTP header for
+the whole server, and that header overrides all other credentials. `transport_settings` decides what the mirror sends:
+
+    NYL_GIT_TOKEN   the header has                                 the mirror sends
+    set             any token                                      NYL_GIT_TOKEN, through a credential helper
+    not set         the job's own token                            no header, so Git's other credentials apply
+    not set         a token that the user gave actions/checkout    the header
+
+If the repository is not accessible, `token_fix` returns advice. Outside GitHub Actions, and for another server, the
+mirror uses the settings of the project's clone unchanged.
+"""
 
 import base64
 import hashlib
@@ -9,7 +21,7 @@ from nyl.git.config import comparable_url
 from nyl.git.repository import Repository, project_url
 
 TOKEN_SECRET = "NYL_ACTION_GIT_TOKEN_SECRET"
-"""The variable in which the Action passes `github.git_token`, the name of the secret that holds the token."""
+"""The variable that has the name of the token's GitHub secret. The Action sets it from `github.git_token`."""
 
 _BASIC_HEADER = re.compile(r"(?ai)authorization: basic ((?:[a-z\d+/]{4})*(?:[a-z\d+/]{2}[a-z\d+/=]=)?)")
 """Matches `AUTHORIZATION: basic <base64 of user:token>`."""
@@ -18,21 +30,8 @@ _TOKEN_HELPER = f'!f() {{ [ "$1" != get ] || printf "username=x-access-token\\np
 """A credential helper that reads the token from the environment, which keeps it out of arguments and files."""
 
 
-def is_dependabot_run(environ: Mapping[str, str]) -> bool:
-    """Return whether Dependabot started this GitHub job, which then receives only Dependabot secrets."""
-    return environ.get("GITHUB_ACTOR") == "dependabot[bot]"
-
-
-def _transport_settings(project: Repository, url: str) -> list[tuple[str, str]]:
-    """Return the HTTP, SSH, credential and URL rewrite settings that a mirror inherits from the project's clone.
-
-    actions/checkout stores its token in a header for the whole server, which overrides all other credentials. For
-    another repository on that server:
-
-    * If NYL_GIT_TOKEN is set, a credential helper with that token replaces the header.
-    * Otherwise, a header with the job's own token is removed. nyl's Action provides that token's digest.
-    * Otherwise, the header has a token that the user passed to actions/checkout, and is kept.
-    """
+def transport_settings(project: Repository, url: str) -> list[tuple[str, str]]:
+    """Return the HTTP, SSH, credential and URL rewrite settings that a mirror inherits from the project's clone."""
     settings = list(project.settings.transport())
     server = _other_repository_server(project, url)
     if server is None:
@@ -40,7 +39,7 @@ def _transport_settings(project: Repository, url: str) -> list[tuple[str, str]]:
     environ = project.gateway.variables
     header = f"http.{server}/.extraheader"
     if not environ.get(_TOKEN_VAR):
-        job_token_digest = environ.get("NYL_ACTION_JOB_TOKEN_SHA256", "")
+        job_token_digest = environ.get("NYL_ACTION_JOB_TOKEN_SHA256", "")  # set by nyl's Action
 
         def has_job_token(name: str, value: str) -> bool:
             return name == header and _token_digest(value) == job_token_digest
@@ -54,38 +53,7 @@ def _transport_settings(project: Repository, url: str) -> list[tuple[str, str]]:
     return [*without_tokens, *_token_helper_settings(project, server)]
 
 
-def _token_helper_settings(project: Repository, server: str) -> list[tuple[str, str]]:
-    """Return the settings with which Git uses NYL_GIT_TOKEN for a server."""
-    helper = f"credential.{server}.helper"
-    narrower = re.compile(rf"credential\.{re.escape(server)}/.+\.helper")
-    kept = [(setting.name, setting.value) for setting in project.settings.settings if narrower.fullmatch(setting.name)]
-    # The empty value disables all helpers so far, which would store the token on the runner. Those that are specific to
-    # one owner or repository are added again, and take precedence over nyl's.
-    return [(helper, ""), *kept, (helper, _TOKEN_HELPER)]
-
-
-def _other_repository_server(project: Repository, url: str) -> str | None:
-    """In GitHub Actions, return the server's URL if `url` is on it and is not the project's or the job's repository."""
-    environ = project.gateway.variables
-    server = environ.get("GITHUB_SERVER_URL", "").rstrip("/")
-    if not server:
-        return None
-
-    def key(address: str) -> str:
-        return comparable_url(project.settings.rewrite(address)).lower()  # GitHub ignores case
-
-    own = (project_url(project) or "", f"{server}/{environ.get('GITHUB_REPOSITORY', '')}")
-    is_on_server = key(url).startswith(comparable_url(server))
-    return server if is_on_server and key(url) not in map(key, own) else None
-
-
-def _token_digest(header: str) -> str | None:
-    """Return the SHA-256 of the password in a basic authorization header, or None for any other header."""
-    found = _BASIC_HEADER.fullmatch(header)
-    return hashlib.sha256(base64.b64decode(found[1]).partition(b":")[2]).hexdigest() if found else None
-
-
-def _token_fix(project: Repository, url: str) -> str | None:
+def token_fix(project: Repository, url: str) -> str | None:
     """Return advice for a GitHub job that cannot access another repository over HTTP, or None in any other case."""
     if _other_repository_server(project, url) is None or not project.settings.rewrite(url).startswith("http"):
         return None
@@ -100,3 +68,41 @@ def _token_fix(project: Repository, url: str) -> str | None:
         "check the URL; for a private repository, store a token as a repository secret, set `github.git_token` in "
         "nyl.toml to its name, and run `nyl update github`"
     )
+
+
+def is_dependabot_run(environ: Mapping[str, str]) -> bool:
+    """Return whether Dependabot started this GitHub job, which then receives only Dependabot secrets."""
+    return environ.get("GITHUB_ACTOR") == "dependabot[bot]"
+
+
+def _token_helper_settings(project: Repository, server: str) -> list[tuple[str, str]]:
+    """Return the settings with which Git uses NYL_GIT_TOKEN for a server."""
+    helper = f"credential.{server}.helper"
+    path_helper = re.compile(rf"credential\.{re.escape(server)}/.+\.helper")
+    kept = [
+        (setting.name, setting.value) for setting in project.settings.settings if path_helper.fullmatch(setting.name)
+    ]
+    # The empty value disables all helpers so far, which would store the token on the runner. Those that are specific to
+    # one owner or repository are added again, and take precedence over nyl's.
+    return [(helper, ""), *kept, (helper, _TOKEN_HELPER)]
+
+
+def _other_repository_server(project: Repository, url: str) -> str | None:
+    """In GitHub Actions, return the server's URL if `url` is on it and is not the project's or the job's repository."""
+    environ = project.gateway.variables
+    server = environ.get("GITHUB_SERVER_URL", "").rstrip("/")
+    if not server:
+        return None
+
+    def normalized(address: str) -> str:
+        return comparable_url(project.settings.rewrite(address)).lower()  # GitHub ignores case
+
+    own_urls = (project_url(project) or "", f"{server}/{environ.get('GITHUB_REPOSITORY', '')}")
+    is_on_server = normalized(url).startswith(comparable_url(server))
+    return server if is_on_server and normalized(url) not in map(normalized, own_urls) else None
+
+
+def _token_digest(header: str) -> str | None:
+    """Return the SHA-256 of the password in a basic authorization header, or None for any other header."""
+    found = _BASIC_HEADER.fullmatch(header)
+    return hashlib.sha256(base64.b64decode(found[1]).partition(b":")[2]).hexdigest() if found else None

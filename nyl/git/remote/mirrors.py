@@ -1,7 +1,12 @@
 """Bare mirrors of repositories other than the project's, such as a submodule or a separate repository for state.
 
-`mirror` creates one in the cache, and returns a `Remote` that fetches into it. `offline_mirror` reads what was fetched
-earlier, as for `--offline`. `persistent_mirror` stores the state that a command with `--local` has not yet pushed.
+A mirror is *cached*, and may be deleted at any time, or *persistent*, in the project's Git directory. Each of these
+functions returns a `Remote`, and uses the persistent mirror if there is one:
+
+    function            purpose                                     without a persistent mirror
+    mirror              fetching                                    opens or creates the cached mirror
+    offline_mirror      reading earlier fetches, for `--offline`    opens the cached mirror, or the project's repository
+    persistent_mirror   storing unpushed state, for `--local`       creates one, as a copy of the cached mirror
 
 Mirrors are managed through GitPython's command API. Its `Repo` class is unsuitable because it reads the GIT_* variables
 that Git sets for a hook, and its `Remote.fetch` depends on FETCH_HEAD, which concurrent fetches overwrite.
@@ -20,7 +25,7 @@ from nyl.core.system import file_lock
 from nyl.git.local_refs import REF_FORMAT, parse_refs
 from nyl.git.process import gitpython_commands, start_failed
 from nyl.git.refs import check_url, is_local, without_credentials
-from nyl.git.remote.mirror_credentials import _token_fix, _transport_settings
+from nyl.git.remote.mirror_credentials import token_fix, transport_settings
 from nyl.git.remote.network import NetworkCommand, run_network_command, succeeded, unavailable
 from nyl.git.remote.remotes import FETCH_OPTIONS, Remote
 from nyl.git.repository import Repository
@@ -37,48 +42,44 @@ def mirror(project: Repository, cache: Path, url: str, timeout: float = DEFAULT_
 
     Relative paths start at the project root. Raises NYL-URL-REFUSED or NYL-REMOTE-UNAVAILABLE.
     """
-    location = _absolute_url(project, check_url(url))
-    git_dir = _persistent_path(project, location)
+    url = _absolute_url(project, check_url(url))
+    git_dir = _persistent_path(project, url)
     if not (git_dir / "HEAD").exists():
-        git_dir = _cache_path(cache, location)
+        git_dir = _cached_path(cache, url)
     git_dir.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    object_format = _format_if_exists(git_dir)
+    object_format = _existing_object_format(git_dir)
     if object_format is None:
         with file_lock(git_dir.with_suffix(".lock")):
-            object_format = _format_if_exists(git_dir)  # Another process may have created the mirror first.
+            object_format = _existing_object_format(git_dir)  # Another process may have created the mirror first.
             if object_format is None:
-                object_format = _remote_format(project, location, timeout)
+                object_format = _remote_object_format(project, url, timeout)
                 # A partly deleted cache can leave the mirror's directory behind, without its HEAD.
-                shutil.rmtree(_cache_path(cache, location), ignore_errors=True)
-                _create(project, location, git_dir, object_format)
-    return _Mirror(_open(project, location, git_dir, object_format).with_gitpython(), location, timeout)
+                shutil.rmtree(_cached_path(cache, url), ignore_errors=True)
+                _create(project, url, git_dir, object_format)
+    return _Mirror(_open(project, url, git_dir, object_format).with_gitpython(), url, timeout)
 
 
 def offline_mirror(project: Repository, cache: Path, url: str) -> Remote:
     """Open a mirror offline, falling back to the project's repository if none exists. Raises NYL-URL-REFUSED."""
-    location = _absolute_url(project, check_url(url))
-    for git_dir in (_persistent_path(project, location), _cache_path(cache, location)):
-        object_format = _format_if_exists(git_dir)
+    url = _absolute_url(project, check_url(url))
+    for git_dir in (_persistent_path(project, url), _cached_path(cache, url)):
+        object_format = _existing_object_format(git_dir)
         if object_format is not None:
-            return Remote(_open(project, location, git_dir, object_format), location)
-    return Remote(project, location)
+            return Remote(_open(project, url, git_dir, object_format), url)
+    return Remote(project, url)
 
 
 def persistent_mirror(project: Repository, cache: Path, url: str) -> Remote:
-    """Open a persistent mirror offline, in the project's Git directory. Raises NYL-URL-REFUSED.
-
-    It stores unpublished work, which must survive clearing the cache. It starts as a copy of the cached mirror, and
-    `mirror` returns it from then on.
-    """
-    location = _absolute_url(project, check_url(url))
-    git_dir = _persistent_path(project, location)
-    cached = _cache_path(cache, location)
+    """Open a mirror offline for unpushed work, which must survive clearing the cache. Raises NYL-URL-REFUSED."""
+    url = _absolute_url(project, check_url(url))
+    git_dir = _persistent_path(project, url)
+    cached = _cached_path(cache, url)
     git_dir.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with file_lock(git_dir.with_suffix(".lock")):
-        object_format = _format_if_exists(git_dir) or _format_if_exists(cached) or project.object_format
+        object_format = _existing_object_format(git_dir) or _existing_object_format(cached) or project.object_format
         if not (git_dir / "HEAD").exists():
-            _create(project, location, git_dir, object_format, copy_from=cached)
-    return Remote(_open(project, location, git_dir, object_format), location)
+            _create(project, url, git_dir, object_format, copy_from=cached)
+    return Remote(_open(project, url, git_dir, object_format), url)
 
 
 class _Mirror(Remote):
@@ -120,38 +121,40 @@ def _gitpython(run: Callable[..., object]) -> "Git":
 
 
 def _open(project: Repository, url: str, git_dir: Path, object_format: str) -> Repository:
-    gateway = project.gateway.with_config(_transport_settings(project, url))
+    """Open a mirror with the project's network settings. Its commits do not have to be signed."""
+    gateway = project.gateway.with_config(transport_settings(project, url))
     repository = Repository.open_bare(git_dir, object_format, gateway, project.clock, project.on_wait)
     repository.signing = replace(project.signing, is_required=False)
     return repository
 
 
-def _persistent_path(project: Repository, location: str) -> Path:
-    return project.common_dir / "nyl" / "repositories" / _directory_name(location)
+def _persistent_path(project: Repository, url: str) -> Path:
+    return project.common_dir / "nyl" / "repositories" / _directory_name(url)
 
 
-def _cache_path(cache: Path, location: str) -> Path:
-    return cache / "repositories" / _directory_name(location)
+def _cached_path(cache: Path, url: str) -> Path:
+    return cache / "repositories" / _directory_name(url)
 
 
-def _directory_name(location: str) -> str:
-    return hashlib.sha256(location.encode()).hexdigest()[:32]
+def _directory_name(url: str) -> str:
+    return hashlib.sha256(url.encode()).hexdigest()[:32]
 
 
 def _absolute_url(project: Repository, url: str) -> str:
+    """Resolve a relative path, such as `../state.git`, from the project's root. Other URLs are unchanged."""
     if "://" in url or not is_local(url):
         return url
     return os.path.normpath((project.root or project.git_dir) / url)
 
 
-def _format_if_exists(git_dir: Path) -> str | None:
-    """Return a repository's hash algorithm, or None if the repository does not exist."""
+def _existing_object_format(git_dir: Path) -> str | None:
+    """Return a repository's hash algorithm, `sha1` or `sha256`, or None if the repository does not exist."""
     if not (git_dir / "HEAD").exists():
         return None
     return "sha256" if "objectformat = sha256" in (git_dir / "config").read_text() else "sha1"
 
 
-def _remote_format(project: Repository, url: str, timeout: float) -> str:
+def _remote_object_format(project: Repository, url: str, timeout: float) -> str:
     """Detect the hash algorithm. For an empty repository, Git shows it only in the protocol trace."""
     shown = without_credentials(url)
     with tempfile.TemporaryDirectory() as empty:
@@ -160,7 +163,7 @@ def _remote_format(project: Repository, url: str, timeout: float) -> str:
         outside = _open(project, url, Path(empty), project.object_format)
         result = run_network_command(outside.with_gitpython(), command).result
         if not succeeded(result):
-            raise unavailable(shown, result, _token_fix(project, url))
+            raise unavailable(shown, result, token_fix(project, url))
         first_id = result.stdout.partition(b"\t")[0]
         is_sha256 = len(first_id) == _SHA256_DIGITS if first_id else b" object-format=sha256" in result.packets
     return "sha256" if is_sha256 else "sha1"

@@ -9,8 +9,6 @@
 Call `decode`, `split_documents` and `split_unit` in that order. As in YAML, a line that starts with `---` or `...` ends
 a document, even inside a template. A document is split at its unindented keys. A flow mapping, such as JSON, has no
 such keys, so the YAML parser locates its `spec`, and it must be valid YAML before rendering.
-
-`has_active_tags` and `without_commented_expressions` let callers ignore a `{{ ... }}` inside a YAML comment.
 """
 
 import re
@@ -22,15 +20,27 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.text import text_problem
 from nyl.core.yaml.spans import flow_text
-from nyl.project.parsing.template_tags import _replace_spans, has_active_tags, has_template_tags
+from nyl.project.parsing.template_tags import has_active_tags, has_template_tags, replace_spans
 from nyl.project.parsing.values import parse_text
 
 _KEY = re.compile(
-    r"""(?:"((?:[^"\\]|\\.)*)"|'((?:[^']|'')*)'|([^\s#\-?:,\[\]{}&*!|>'"%@`][^#:\n]*?))[ \t]*:(?=\s|$)(.*)"""
+    r"""
+    (?: "((?:[^"\\]|\\.)*)"                             # "key"
+      | '((?:[^']|'')*)'                                # 'key'
+      | ([^\s#\-?:,\[\]{}&*!|>'"%@`] [^#:\n]*?)         # key, which cannot start with a YAML indicator
+    ) [ \t]* : (?=\s|$) (.*)                            # the colon, and the rest of the line
+    """,
+    re.VERBOSE,
 )
-"""Captures a line's double-quoted, single-quoted or plain key, and the text after the colon."""
-_SCALAR = re.compile(r"""\s+(?:[&!]\S*\s+)*(?:"([^"\\]*)"|'([^']*)'|([^\s#&*!|>'"%@`{\[][^\s]*))[ \t]*(?:#.*)?$""")
-"""Captures a quoted or one-word value, such as `Command` in ` &anchor Command  # comment`."""
+_SCALAR = re.compile(
+    r"""
+    \s+ (?:[&!]\S*\s+)*                                 # an &anchor or a !tag
+    (?: "([^"\\]*)" | '([^']*)'                         # a quoted value
+      | ([^\s#&*!|>'"%@`{\[] [^\s]*)                    # or one word, such as Command
+    ) [ \t]* (?:\#.*)? $                                # a comment
+    """,
+    re.VERBOSE,
+)
 _FLOW_START = re.compile(r"\{(?![%#{])")
 """Matches a `{` that does not open a Jinja tag."""
 _SEPARATOR = re.compile(r"^(?:---|\.\.\.)(?=\s|$).*$", re.MULTILINE)
@@ -68,11 +78,12 @@ class RawDocument(Struct, frozen=True):
     text: str
     line: int
     index: int
+    """The position among the file's non-empty documents, counted from 0."""
 
     @property
     def is_flow(self) -> bool:
         """Whether the document's root is a flow mapping, such as JSON."""
-        return _FLOW_START.match(self._first_content()) is not None
+        return _FLOW_START.match(self._first_content_line()) is not None
 
     def api_version(self) -> str | None:
         """Return the `apiVersion` without parsing, or None if it is missing."""
@@ -94,9 +105,9 @@ class RawDocument(Struct, frozen=True):
         if self.is_flow:
             match = re.search(_FLOW_VALUE % key, self.text)
             return match.group(1).replace("\\/", "/") if match else None
-        return next((_scalar(rest) for name, rest, _ in _column_zero_keys(self.text) if name == key), None)
+        return next((_scalar(rest) for name, rest, _ in _unindented_keys(self.text) if name == key), None)
 
-    def _first_content(self) -> str:
+    def _first_content_line(self) -> str:
         """Return the first line that is not blank, a comment or a directive, without its indentation, or ""."""
         for line in _lines(self.text):
             stripped = line.lstrip()
@@ -115,7 +126,7 @@ def split_documents(text: str) -> list[RawDocument]:
         end = separator.start() if separator else len(text)
         body = text[start:end]
         document = RawDocument(_dedent_root(body), line, index)
-        if document._first_content():
+        if document._first_content_line():
             documents.append(document)
             index += 1
         if separator is None:
@@ -136,23 +147,23 @@ def split_unit(document: RawDocument, file: str) -> UnitText:
     if document.is_flow:
         return _split_flow(document, file)
     lines = document.text.split("\n")
-    keys = [(key, number) for key, _, number in _column_zero_keys(document.text)]
-    specs = [number for key, number in keys if key == "spec"]
-    if len(specs) > 1:
-        first, second = (document.line + number for number in specs[:2])
+    keys = [(key, number) for key, _, number in _unindented_keys(document.text)]
+    spec_offsets = [number for key, number in keys if key == "spec"]
+    if len(spec_offsets) > 1:
+        first, second = (document.line + number for number in spec_offsets[:2])
         raise NylError(
             Code.YAML_INVALID,
             f"{file}:{second}: duplicate key `spec` on lines {first} and {second}.",
             "remove one of the keys, or separate the resources with `---`",
             location=Location(file, second),
         )
-    if not specs:
-        _check_literal(lines, document, file)
+    if not spec_offsets:
+        _reject_template_tags(lines, document, file)
         return UnitText(document.text, None, document.line)
-    start = specs[0]
+    start = spec_offsets[0]
     end = next((number for _, number in keys if number > start), len(lines))
     envelope = [*lines[:start], *[""] * (end - start), *lines[end:]]
-    _check_literal(envelope, document, file)
+    _reject_template_tags(envelope, document, file)
     spec = "\n".join(lines[start:end])
     header = "\n".join(lines[:start])
     if "&" in header and "*" in spec:  # the spec may have an alias to an anchor in the envelope
@@ -174,7 +185,7 @@ def _scalar(rest: str) -> str | None:
     return next((group for group in match.groups() if group is not None), None) if match else None
 
 
-def _column_zero_keys(text: str) -> Iterator[tuple[str, str, int]]:
+def _unindented_keys(text: str) -> Iterator[tuple[str, str, int]]:
     """Yield the name, remaining text and zero-based line number of each unindented key."""
     for number, line in enumerate(_lines(text)):
         if line[:1] in (" ", "", "#", "-", "{", "\t"):
@@ -186,7 +197,7 @@ def _column_zero_keys(text: str) -> Iterator[tuple[str, str, int]]:
 
 
 def _dedent_root(text: str) -> str:
-    """Unindent a document whose top-level keys are indented, so that `_column_zero_keys` finds them."""
+    """Unindent a document whose top-level keys are indented, so that `_unindented_keys` finds them."""
     first = next((line for line in _lines(text) if line.strip() and not line.lstrip().startswith("#")), "")
     if not first.startswith(" ") or first.lstrip()[:1] in ("{", "-"):
         return text
@@ -209,13 +220,13 @@ def _split_flow(document: RawDocument, file: str) -> UnitText:
             end = value.end_mark.index
             blanked = "null" + "\n" * text.count("\n", begin, end)
             envelope = text[:begin] + blanked + text[end:]
-            _check_literal(envelope.split("\n"), document, file)
+            _reject_template_tags(envelope.split("\n"), document, file)
             return UnitText(envelope, "spec: " + text[begin:end], document.line + text.count("\n", 0, begin))
-    _check_literal(document.text.split("\n"), document, file)
+    _reject_template_tags(document.text.split("\n"), document, file)
     return UnitText(document.text, None, document.line)
 
 
-def _check_literal(lines: list[str], document: RawDocument, file: str) -> None:
+def _reject_template_tags(lines: list[str], document: RawDocument, file: str) -> None:
     for offset, line in enumerate(lines):
         if has_active_tags(line) and not line.lstrip().startswith("#"):
             location = Location(file, document.line + offset)
@@ -238,4 +249,4 @@ def _inline_aliases(spec: str, envelope: str) -> str:
         except NylError:  # reported with its location when the envelope or spec is parsed
             return alias
 
-    return _replace_spans(spec, "alias", resolve)
+    return replace_spans(spec, "alias", resolve)

@@ -1,4 +1,13 @@
-"""Find Jinja tags in YAML."""
+"""Find Jinja tags in YAML that has not been rendered yet, and tell them from those in YAML comments.
+
+    text                            has_template_tags   has_active_tags
+    size: {{ values.size }}         true                true
+    size: 1  # {{ values.size }}    true                false
+    size: 1  # {% if large %}       true                true, because a statement can affect other lines
+
+An *expression* is `{{ ... }}`, and a *statement* is `{% ... %}`. A `#` in a string starts no comment, so
+`replace_spans` uses a YAML scanner to find the comments.
+"""
 
 import re
 from collections.abc import Callable
@@ -16,6 +25,7 @@ Its text may be inserted anywhere, so a `#` in it need not start a YAML comment.
 _STATEMENT = re.compile(rf"{_WHOLE_BLOCK}|\{{%.*?%\}}|(?<!\$)\{{#.*?#\}}", re.DOTALL)
 """Matches a `_WHOLE_BLOCK` block, any other `{% ... %}`, or a Jinja comment."""
 _EXPRESSION = re.compile(r"\{\{.*?(?:\}\}|$)", re.MULTILINE)
+"""Matches `{{ ... }}`, or an unclosed `{{` up to the end of its line."""
 _ANY_TAG = re.compile(f"{_STATEMENT.pattern}|{_EXPRESSION.pattern}")
 
 
@@ -25,19 +35,16 @@ def has_template_tags(text: str) -> bool:
 
 
 def has_active_tags(text: str) -> bool:
-    """Like `has_template_tags`, but ignore an expression in a YAML comment, as in `size: 1  # {{ values.size }}`."""
-    if not has_template_tags(text):
-        return False
-
-    return has_template_tags(without_commented_expressions(text))
+    """Like `has_template_tags`, but ignore the expressions in YAML comments."""
+    return has_template_tags(text) and has_template_tags(without_commented_expressions(text))
 
 
 def without_commented_expressions(text: str) -> str:
     """Remove each `{{ ... }}` from the YAML comments. Any `{% ... %}` and the line numbers are preserved."""
-    return _replace_spans(text, "comment", lambda comment: _ANY_TAG.sub(_drop_expression, comment))
+    return replace_spans(text, "comment", lambda comment: _ANY_TAG.sub(_drop_expression, comment))
 
 
-def _replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
+def replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
     """Apply `replace` to each YAML "comment" or "alias" in a template, as `kind` selects.
 
     The YAML scanner does not know Jinja, so it reads a copy in which each tag is masked by as many other characters.
@@ -47,8 +54,9 @@ def _replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
     parts = []
     position = 0
     for span in scan_spans(masked):
-        # Only the first line of a block scalar can have a comment, as in `script: |  # comment`, so only it is passed.
-        if span.kind == kind or (span.kind == "block" and kind == "comment"):
+        # The first line of a block scalar can have a comment, as in `script: |  # comment`. Its other lines cannot.
+        may_start_with_comment = span.kind == "block"
+        if span.kind == kind or (kind == "comment" and may_start_with_comment):
             first_line = text[span.start : span.end].partition("\n")[0]
             parts += [text[position : span.start], replace(first_line)]
             position = span.start + len(first_line)

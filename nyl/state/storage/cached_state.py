@@ -1,4 +1,12 @@
-"""Cache an environment's last state."""
+"""Cache an environment's last state on disk, so that the next command does not parse unchanged YAML again.
+
+    state = StateCache(cache, "dev").recall()
+    state.trees                     # if these are still Git's tree IDs, the whole state is current
+    state.desired.blobs["db"]       # otherwise, if this is still the blob ID of db's desired file,
+    state.desired.documents["db"]   # then this document is current
+
+After reading the changed files, the caller passes the new state to `keep`.
+"""
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -23,21 +31,22 @@ _DOCUMENT_FIELDS = [
 _CACHE_VERSION = f"{__version__}/{crc32(repr(sorted(_DOCUMENT_FIELDS)).encode()):08x}"
 
 TreeIds = tuple[str | None, str | None]
-"""The state directory's Git tree IDs on the desired and the observed side. Any change to the state changes one."""
+"""The state directory's Git tree IDs in the desired and the observed commit. Any change to the state changes one."""
 
 
 class Section(Struct, Generic[_T], frozen=True):
-    """The documents of one kind and their blob ids, both by key."""
+    """The documents of one kind and their blob IDs. Both have the same keys, such as unit names."""
 
     blobs: Mapping[str, str] = {}
     documents: Mapping[str, _T] = {}
 
 
 class CachedState(Struct, frozen=True):
-    """All of an environment's documents in two trees. Empty if `trees` is None."""
+    """All of an environment's documents in its desired and observed commits. Empty if `trees` is None."""
 
     trees: TreeIds | None = None
     states: Section[model.StateRecord] = Section()
+    """The state.yaml of each commit."""
     environments: Section[model.EnvironmentRecord] = Section()
     desired: Section[model.DesiredUnit] = Section()
     observed: Section[model.ObservedUnit] = Section()

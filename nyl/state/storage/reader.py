@@ -1,4 +1,4 @@
-"""Read and validate state documents, and cache them so that unchanged YAML is not parsed again.
+"""Read and validate an environment's documents from Git, without parsing unchanged YAML again.
 
 Suppose that a run has recorded a new result for `db`. `DocumentReader.state` compares each file's blob ID with the last
 state that it read, and parses only the files of `db`. If this clone made the change, `learn` has already cached the new
@@ -132,6 +132,13 @@ class _SecretCollector(Struct, frozen=True):
 class DocumentReader:
     """Reads the documents of one environment, and adds the GitHub secrets in them to the set `secrets`.
 
+    Its methods read these things:
+
+        the state          `state`, `artifact` and `changed_since`; `learn` after writing a transition
+        a run ref          `one`, `units` and `checkpoint_artifacts`
+        state.yaml         `record`, `is_live` and `holds_state`
+        Git objects        `find`, `tree` and `contents`
+
     Raises NYL-STATE-CORRUPT and NYL-STATE-VERSION, with the file and commit.
     """
 
@@ -139,7 +146,7 @@ class DocumentReader:
         self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths, secrets: set[str] | None = None
     ) -> None:
         self._objects = objects
-        self._secrets = _SecretCollector(set() if secrets is None else secrets)
+        self._secret_collector = _SecretCollector(set() if secrets is None else secrets)
         self._parsed_yaml_cache = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])
         self._environment = environment
         self._paths = paths
@@ -155,22 +162,22 @@ class DocumentReader:
         """Read all state documents. `record` is None unless both commits have state.yaml."""
         tree_ids = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
         with collector_paused():  # Python's garbage collector would scan the many new objects repeatedly
-            known = self._cached_state()
-            if known.trees != tree_ids:
-                known = self._read_and_cache(tree_ids, self._state_files(desired_commit, observed_commit), known)
-        for section in (known.desired, known.observed, known.promotions):
+            cached = self._recall_last_state()
+            if cached.trees != tree_ids:
+                cached = self._read_and_cache(tree_ids, self._state_files(desired_commit, observed_commit), cached)
+        for section in (cached.desired, cached.observed, cached.promotions):
             for document in section.documents.values():
-                self._secrets.collect(document)
-        records_by_side = known.states.documents
+                self._secret_collector.collect(document)
+        records_by_side = cached.states.documents
         is_on_both_sides = records_by_side.keys() == ROLES_OF.keys()
         return StateDocuments(
             record=records_by_side[FileRole.DESIRED] if is_on_both_sides else None,
-            environment_record=known.environments.documents.get(_ENVIRONMENT_KEY),
-            desired=known.desired.documents,
-            observed=known.observed.documents,
-            observations=observations_by_unit(known.observations.documents),
-            attestations=known.attestations.documents,
-            promotions=known.promotions.documents,
+            environment_record=cached.environments.documents.get(_ENVIRONMENT_KEY),
+            desired=cached.desired.documents,
+            observed=cached.observed.documents,
+            observations=observations_by_unit(cached.observations.documents),
+            attestations=cached.attestations.documents,
+            promotions=cached.promotions.documents,
         )
 
     def learn(self, desired_commit: str, observed_commit: str, transition: Transition) -> None:
@@ -178,9 +185,9 @@ class DocumentReader:
         tree_ids = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
         with collector_paused():
             files = self._state_files(desired_commit, observed_commit)
-            before = self._cached_state()
+            before = self._recall_last_state()
             environments = {_ENVIRONMENT_KEY: transition.environment} if transition.environment else {}
-            known = replace(
+            cached = replace(
                 before,
                 environments=self._with_written(
                     codec.ENVIRONMENT_RECORD, environments, files[FileRole.ENVIRONMENT], before.environments
@@ -195,8 +202,8 @@ class DocumentReader:
                     codec.OBSERVATION, observations_by_key(transition), files[FileRole.OBSERVATION], before.observations
                 ),
             )
-            # Read the new state as usual, which caches it. The written blobs are now known, and so are not parsed.
-            self._read_and_cache(tree_ids, files, known)
+            # Read the new state as usual, which caches it. The written blobs are in `cached`, and so are not parsed.
+            self._read_and_cache(tree_ids, files, cached)
 
     def _with_written(
         self,
@@ -213,34 +220,35 @@ class DocumentReader:
             if id(document) in self._read_from_run_refs:
                 as_read[name] = document
             else:
+                # Encode and decode the document, so that it equals what another process would read from Git.
                 as_read[name] = codec.round_tripped(kind, document, files[name].origin)
         return Section({**before.blobs, **blobs}, {**before.documents, **as_read})
 
-    def _cached_state(self) -> CachedState:
+    def _recall_last_state(self) -> CachedState:
         if self._last_state is None:
             self._last_state = self._state_cache.recall()
         return self._last_state
 
-    def _read_and_cache(self, tree_ids: TreeIds, files: Files, known: CachedState) -> CachedState:
-        """Read and cache a state, parsing only the blobs that are not in `known`."""
+    def _read_and_cache(self, tree_ids: TreeIds, files: Files, cached: CachedState) -> CachedState:
+        """Read and cache a state, parsing only the blobs that are not in `cached`."""
         self._last_state = CachedState(
             tree_ids,
-            self._read_section(codec.STATE_RECORD, files[FileRole.STATE], known.states),
-            self._read_section(codec.ENVIRONMENT_RECORD, files[FileRole.ENVIRONMENT], known.environments),
-            self._read_section(codec.DESIRED_UNIT, files[FileRole.DESIRED], known.desired),
-            self._read_section(codec.OBSERVED_UNIT, files[FileRole.OBSERVED], known.observed),
-            self._read_section(codec.OBSERVATION, files[FileRole.OBSERVATION], known.observations),
-            self._read_section(codec.ATTESTATIONS, files[FileRole.ATTESTATIONS], known.attestations),
-            self._read_section(codec.PROMOTION_RECORD, files[FileRole.PROMOTION], known.promotions),
+            self._read_section(codec.STATE_RECORD, files[FileRole.STATE], cached.states),
+            self._read_section(codec.ENVIRONMENT_RECORD, files[FileRole.ENVIRONMENT], cached.environments),
+            self._read_section(codec.DESIRED_UNIT, files[FileRole.DESIRED], cached.desired),
+            self._read_section(codec.OBSERVED_UNIT, files[FileRole.OBSERVED], cached.observed),
+            self._read_section(codec.OBSERVATION, files[FileRole.OBSERVATION], cached.observations),
+            self._read_section(codec.ATTESTATIONS, files[FileRole.ATTESTATIONS], cached.attestations),
+            self._read_section(codec.PROMOTION_RECORD, files[FileRole.PROMOTION], cached.promotions),
         )
         self._state_cache.keep(self._last_state)
         return self._last_state
 
-    def _read_section(self, kind: Codec[_T], files: Mapping[str, StoredFile], known: Section[_T]) -> Section[_T]:
-        changed_files = {name: file for name, file in files.items() if known.blobs.get(name) != file.blob}
-        parsed_by_blob = self._parse({file.blob: file.origin for file in changed_files.values()})
-        changed = self._check_and_decode(kind, parsed_by_blob, changed_files)
-        documents = {name: changed[name] if name in changed else known.documents[name] for name in files}
+    def _read_section(self, kind: Codec[_T], files: Mapping[str, StoredFile], cached: Section[_T]) -> Section[_T]:
+        changed_files = {name: file for name, file in files.items() if cached.blobs.get(name) != file.blob}
+        parsed_by_blob = self._read_and_parse({file.blob: file.origin for file in changed_files.values()})
+        changed = self._decode_section(kind, parsed_by_blob, changed_files)
+        documents = {name: changed[name] if name in changed else cached.documents[name] for name in files}
         return Section({name: file.blob for name, file in files.items()}, documents)
 
     def artifact(
@@ -313,25 +321,25 @@ class DocumentReader:
 
     def one(self, wanted: Codec[_T], file: StoredFile) -> _T:
         """Read one document of the kind `wanted`."""
-        return self._decode(wanted, self._parse_cached([file]), file)
+        return self._decode(wanted, self._parse_with_cache([file]), file)
 
     def units(self, wanted: Codec[_T], files: Mapping[str, StoredFile]) -> dict[str, _T]:
         """Read a run ref's start records or checkpoints by unit, and check their unit and environment."""
-        documents = self._check_and_decode(wanted, self._parse_cached(files.values()), files)
+        documents = self._decode_section(wanted, self._parse_with_cache(files.values()), files)
         for decoded in documents.values():
             document = decoded.observed if isinstance(decoded, Checkpoint) else decoded
             self._read_from_run_refs[id(document)] = document
         return documents
 
-    def _parse_cached(self, files: Iterable[StoredFile]) -> dict[str, dict[str, Any]]:
+    def _parse_with_cache(self, files: Iterable[StoredFile]) -> dict[str, dict[str, Any]]:
         """Return the parsed YAML by blob id, parsing only uncached blobs."""
         origins = {file.blob: file.origin for file in files}
         cached = self._parsed_yaml_cache.get_many(origins)
-        parsed = self._parse({blob: origin for blob, origin in origins.items() if blob not in cached})
+        parsed = self._read_and_parse({blob: origin for blob, origin in origins.items() if blob not in cached})
         self._parsed_yaml_cache.put_many(parsed)
         return {**cached, **parsed}
 
-    def _parse(self, origins: Mapping[str, Origin]) -> dict[str, dict[str, Any]]:
+    def _read_and_parse(self, origins: Mapping[str, Origin]) -> dict[str, dict[str, Any]]:
         contents = self._objects.read_many(origins)
         return {blob: codec.parse(contents[blob], origin) for blob, origin in origins.items()}
 
@@ -348,7 +356,7 @@ class DocumentReader:
             return {}
         return self._objects.tree(commit, directory)
 
-    def _check_and_decode(
+    def _decode_section(
         self, kind: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
     ) -> dict[str, _T]:
         documents = {}
@@ -360,7 +368,7 @@ class DocumentReader:
 
     def _decode(self, kind: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], file: StoredFile) -> _T:
         document = codec.decode(kind, parsed_by_blob[file.blob], file.origin)
-        self._secrets.collect(document)
+        self._secret_collector.collect(document)
         return document
 
     def _check_unit_and_environment(self, value: Mapping[str, Any], name: str, origin: Origin) -> None:
@@ -380,7 +388,7 @@ class DocumentReader:
         value: Data = yamlio.load_stored(self._objects.read(blob), origin.path)
         if digest(value) != expected:
             raise corrupt(origin, "its content does not match the digest in the receipt")
-        self._secrets.collect_artifact(expected, value)
+        self._secret_collector.collect_artifact(expected, value)
         return value
 
 

@@ -1,4 +1,11 @@
-"""Spread a run's files over directories."""
+"""Spread the files of a large run over several directories of its run ref.
+
+    checkpoints/db.yaml             if `db` is one of the run's first 1000 units
+    parts/10/checkpoints/db.yaml    if `db` is its 1001st unit
+
+Every checkpoint rewrites the Git trees that it touches, so with a single directory, a run's time would grow with the
+square of its units. A run writes all its files through one `RunLayout`, and a reader calls `merge_parts`.
+"""
 
 import re
 from collections.abc import Mapping
@@ -25,15 +32,11 @@ _PARTS_MARKER_CONTENT = b"apiVersion: gitops.nyl/v1+parts\n"
 
 
 class RunLayout:
-    """Assigns each unit of a run to one directory, so that its later files replace its earlier ones.
-
-    The checkpoint of `db` is `checkpoints/db.yaml`, or `parts/10/checkpoints/db.yaml` if `db` is the run's 1001st unit.
-    Every checkpoint rewrites the Git trees that it touches, so with a single directory, a run's time would grow with
-    the square of its units. `merge_parts` removes the prefixes again.
-    """
+    """Assigns each unit of a run to one directory, so that its later files replace its earlier ones."""
 
     def __init__(self) -> None:
         self._positions: dict[str, int] = {}
+        """The units so far, numbered from 0 in the order of their first file."""
 
     def files(self, batch: Batch) -> FileChanges:
         """Return the start records (`batch.starting`) and checkpoints of one push, by path on the run ref."""

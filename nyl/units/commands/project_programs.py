@@ -1,4 +1,10 @@
-"""Run programs that belong to no unit."""
+"""Run a program that belongs to the project instead of a unit, such as the secrets command in nyl.toml.
+
+    run = ProjectPrograms(folder, os.environ, cancellation)
+    stdout = run(["./print-secrets.sh"], seconds=60)
+
+Unlike a unit, such a program receives all of the runner's variables, except the GIT_* ones that Git sets for a hook.
+"""
 
 import errno
 import os
@@ -15,7 +21,7 @@ from nyl.core.tool_result import ExitCodeError, ToolResult
 
 
 class ProjectPrograms(Struct, frozen=True):
-    """Runs programs in the project directory with the runner's environment, except variables set by Git hooks."""
+    """Runs programs in `folder`, the project's directory."""
 
     folder: Path
     environ: Mapping[str, str]
@@ -40,7 +46,7 @@ class ProjectPrograms(Struct, frozen=True):
             capture_stdout=True,
         )
         result = run_tool(call)
-        error = _start_problem(argv[0], result)
+        error = _error_of(argv[0], result)
         if error is not None:
             raise error
         return result.stdout
@@ -54,7 +60,7 @@ def _without_hook_variables(environ: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in environ.items() if not name.startswith("GIT_") or name in kept}
 
 
-def _start_problem(program: str, result: ToolResult) -> OSError | None:
+def _error_of(program: str, result: ToolResult) -> OSError | None:
     """Return the error that `ProjectPrograms` raises for a result, or None if the program succeeded."""
     if result.timed_out:
         return TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT), program)

@@ -1,11 +1,16 @@
-"""Run a project's programs, exchange data with them and interpret their exit status.
+"""Run the steps of a unit, exchange data with them and interpret their exit status.
 
 A *step* is a field of a Command that contains a program, such as `command: ./deploy.sh` or `verify: [make, check]`.
-`arguments` turns a step into an argument list, and `run_step` runs that with the files in `StepFiles`. Then
-`step_failure`, or `interruption_failure` for a step without side effects, interprets the result.
+`arguments` turns a step into an argument list, and `run_step` runs that with the files in `StepFiles`. Then one of two
+functions interprets the result:
 
-`fingerprint` runs a step whose output decides whether a unit must run again. `ProjectPrograms` runs the programs that
-belong to no unit, such as the secrets command.
+    the step                    step_failure, for side effects    interruption_failure, for none
+    could not start             Failed                            Failed
+    was interrupted             Uncertain                         Failed
+    exited with an error code   Failed                            None; the caller interprets the code
+    exited with code 0          None                              None
+
+`fingerprint` runs a step whose output decides whether a unit must run again.
 """
 
 import hashlib
@@ -89,9 +94,9 @@ def run_step(
     """Run a step in the checkout. With `attests`, it may report the attestations that the unit declares."""
     files = prepare_step(context.temporary, unit.spec.get("values", {}), receipt)
     if attests and unit.spec.get("attestations"):
-        results = context.temporary / "attestations.json"
-        results.unlink(missing_ok=True)
-        files = replace(files, attestations=results)
+        attestations_file = context.temporary / "attestations.json"
+        attestations_file.unlink(missing_ok=True)
+        files = replace(files, attestations=attestations_file)
     # Without PYTHONUNBUFFERED, a Python script's output would arrive late, because it is not written to a terminal.
     defaults = {"NYL_SOURCE_COMMIT": context.revision, "PYTHONUNBUFFERED": "1"}
     variables = {**defaults, **context.variables, **files.variables(unit.environment, unit.name)}
@@ -162,8 +167,10 @@ def arguments(step: Any) -> tuple[str, ...]:
     program_name = posixpath.basename(program)
     if program_name not in SHELLS:
         return _ScriptCall((*interpreter, step.lstrip()))
+    # Drop the `-` of `#!/bin/sh -`, which ends the options and would hide `-ec`.
     shell_call = (*(word for word in interpreter if word not in ("-", "--")), "-ec", step)
-    if program == program_name:
+    has_directory = program != program_name
+    if not has_directory:
         return shell_call
     # The word after the script sets `$0`. With `bash` instead of `/bin/bash`, `dirname "$0"` is the working directory.
     return (*shell_call, program_name)
