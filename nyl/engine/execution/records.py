@@ -14,7 +14,7 @@ A spec or an output can contain the value of a GitHub secret. The document then 
 *secret ranges*, because a later job may not know the secret and could not find it.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Self
 
 from msgspec import Struct
@@ -22,24 +22,16 @@ from msgspec import Struct
 import nyl
 from nyl.core.canonical import digest
 from nyl.core.clock import Instant
-from nyl.core.diagnostics import Diagnostic
 from nyl.core.ids import new_id
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended
-from nyl.engine.model.results import Explanation
-from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.step_files import StepFileComparison
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.approvers import Approver
-from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.attestations import driver_results, merge_results
-from nyl.engine.rules.decision import Decision, DecisionStatus
+from nyl.engine.rules.decision import Decision
 from nyl.engine.rules.exec_repairs import repair_of
-from nyl.engine.rules.input_changes import changed_inputs
-from nyl.engine.rules.ledger import Ledger
-from nyl.git.worktree.snapshots import is_snapshot_ref
 from nyl.state.model.attestations import Subject
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
@@ -154,79 +146,6 @@ def with_secret_ranges(facts: RunFacts, document: DesiredUnit) -> DesiredUnit:
     Each job knows different secrets, so the ranges can differ although the unit has not changed.
     """
     return replace(document, secret_ranges=facts.locate_secrets(document.resolved_spec))
-
-
-def changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation | None:
-    """Return how a unit's inputs differ from those of its receipt. Return None if they are equal or unknown."""
-    observed = ledger.observed_of(unit.name)
-    receipt = observed.receipt if observed else None
-    if receipt is None or receipt.execution_key == resolution.key:
-        return None
-    recorded = ledger.desired_of(unit.name)
-    succeeded = last_success(recorded, observed) if recorded else None
-    return changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, succeeded, receipt)
-
-
-def changed_without_running(
-    recorded: DesiredUnit | None, document: DesiredUnit, step_files: StepFileComparison | None = None
-) -> bool:
-    """Return whether a unit that does not run needs `document` to replace its `recorded` desired document."""
-    if recorded is None:
-        return False
-    if recorded.spec != document.spec or recorded.resolved_spec != document.resolved_spec:
-        return True
-    has_other_teardown_obstacles = recorded.readiness != document.readiness
-    if has_other_teardown_obstacles or recorded.execution_key != document.execution_key:
-        return True
-    # The unit was deployed from uncommitted files with --worktree, and the source is now an ordinary commit.
-    if is_snapshot_ref(recorded.source_revision) and not is_snapshot_ref(document.source_revision):
-        return True
-    # The files of a script's `verify` or `teardown` step have changed, and are safe to use with the deployed resources.
-    return step_files is not None and step_files.changes(recorded, document).is_safe_update
-
-
-def changes_record(prepared: PreparedEnvironment, ledger: Ledger, unit: CheckedUnit, resolution: Resolution) -> bool:
-    """Return whether a run would store a new desired document for a current unit."""
-    recorded = ledger.desired_of(unit.name)
-    document = desired_document(RunFacts.dry_run(prepared.name, prepared.source), unit, resolution, recorded)
-    return changed_without_running(recorded, document, prepared.step_files)
-
-
-def fetch_step_files(prepared: PreparedEnvironment, resolutions: Mapping[str, Resolution], ledger: Ledger) -> None:
-    """Fetch the commits at which up-to-date scripts were recorded, to compare their steps' files with today's."""
-    if prepared.step_files is not None:
-        prepared.step_files.fetch(_current_scripts(prepared, resolutions, ledger).values())
-
-
-def _current_scripts(
-    prepared: PreparedEnvironment, resolutions: Mapping[str, Resolution], ledger: Ledger
-) -> dict[str, DesiredUnit]:
-    """Return the stored documents of the scripts that are up to date, and have no new result in this run."""
-    found = {}
-    for name, resolution in resolutions.items():
-        is_current = resolution.status is DecisionStatus.CURRENT and not resolution.is_skipped
-        if not is_current or name in ledger.results:
-            continue
-        recorded = ledger.snapshot.desired.get(name)
-        if recorded and prepared.units[name].is_script:
-            found[name] = recorded
-    return found
-
-
-def step_warnings(
-    prepared: PreparedEnvironment, resolutions: Mapping[str, Resolution], ledger: Ledger
-) -> Iterator[Diagnostic]:
-    """Warn about current units whose `verify` or `teardown` step has new files that may not match the deployment."""
-    if prepared.step_files is None:
-        return
-    fetch_step_files(prepared, resolutions, ledger)
-    facts = RunFacts.dry_run(prepared.name, prepared.source)
-    for name, recorded in _current_scripts(prepared, resolutions, ledger).items():
-        document = desired_document(facts, prepared.units[name], resolutions[name], recorded)
-        # Omit `step_files`, because unsafe files alone never cause a new document. An edit of the spec still does.
-        keeps_recorded_commit = not changed_without_running(recorded, document)
-        if warning := prepared.step_files.warning(recorded, document, is_kept=keeps_recorded_commit):
-            yield warning
 
 
 def receipt_checkpoint(

@@ -32,7 +32,7 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.execution.recreations import recreation_warnings
-from nyl.engine.execution.unit_reports import condition_warnings, resolution_errors
+from nyl.engine.execution.unit_warnings import condition_warnings, resolution_errors
 from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.model.stops import Cause
 from nyl.engine.removal.leaving import leaving_warning

@@ -39,8 +39,8 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.unit_versions import UnitVersions
 from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.removal.teardowns import LifecycleWork
+from nyl.engine.resolution.branch_tips import newer_tip
 from nyl.engine.resolution.resolver import Resolver
-from nyl.engine.resolution.source_checks import newer_tip
 from nyl.engine.rules.ancestry import (
     Execution,
     PendingWork,

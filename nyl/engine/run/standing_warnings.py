@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from nyl.core.diagnostics import Diagnostic
 from nyl.engine.execution.attestation_reports import AttestationReports
 from nyl.engine.execution.moved_repository import moved_repository_warnings
-from nyl.engine.execution.records import step_warnings
+from nyl.engine.execution.record_changes import step_warnings
 from nyl.engine.model.results import UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.resolution.resolver import Resolution

@@ -7,9 +7,9 @@ import pytest
 import nyl
 from nyl.core.canonical import digest
 from nyl.core.structs import replace
+from nyl.engine.execution.record_changes import changed_without_running
 from nyl.engine.execution.records import (
     RunFacts,
-    changed_without_running,
     condition_checkpoint,
     desired_document,
     new_artifacts,

@@ -6,7 +6,8 @@ import pytest
 import nyl
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
-from nyl.engine.execution.unit_reports import condition_warnings, plan_verdict, status_verdict, unit_order
+from nyl.engine.execution.unit_reports import plan_verdict, status_verdict, unit_order
+from nyl.engine.execution.unit_warnings import condition_warnings
 from nyl.engine.model.results import LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.rules.conditions import condition_warning, hold_stop

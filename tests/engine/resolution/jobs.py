@@ -12,7 +12,8 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source, watch_sources
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.resolution.source_checks import check_source, newer_tip
+from nyl.engine.resolution.branch_tips import newer_tip
+from nyl.engine.resolution.source_checks import check_source
 from nyl.git.commits import CommitSpec, CommitWriter
 from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.resources import Environment, EnvironmentSource

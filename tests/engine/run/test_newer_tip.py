@@ -9,7 +9,8 @@ import pytest
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.resolution.source_checks import check_source, newer_tip
+from nyl.engine.resolution.branch_tips import newer_tip
+from nyl.engine.resolution.source_checks import check_source
 from tests.git.building import PatientClock
 from tests.support.process.git_processes import GitRecorder
 from tests.support.worlds.world import World

@@ -1,0 +1,90 @@
+"""Collect the errors and warnings about units that do not proceed."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import CommandLine, Sentence
+from nyl.engine.execution.approvals import approval_warnings
+from nyl.engine.model.results import UnitReport
+from nyl.engine.resolution.producers import Unavailable
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.conditions import condition_warning, with_abandon_teardown_fix
+from nyl.engine.rules.drift import drift_warnings
+from nyl.engine.rules.next_steps import retry_command, unchanged_command
+from nyl.project.resources import EnvironmentSource
+
+
+def resolution_errors(
+    environment: str, resolutions: Mapping[str, Resolution], only: frozenset[str] | None
+) -> tuple[Diagnostic, ...]:
+    """Return the resolution errors and attestation warnings, limited to the units in `only` if given."""
+    diagnostics: list[Diagnostic] = []
+    for name, resolution in resolutions.items():
+        if only is None or name in only:
+            diagnostics += _resolution_diagnostics(environment, name, resolution)
+    return tuple(diagnostics)
+
+
+def condition_warnings(
+    environment: str,
+    units: Iterable[UnitReport],
+    teardowns: Collection[str] = (),
+    source: EnvironmentSource | None = None,
+    request: CommandLine | None = None,
+    *,
+    is_rollback: bool = False,
+) -> tuple[Diagnostic, ...]:
+    """Return a warning for each unit that is held, uncertain, failed, drifted or awaiting approval.
+
+    The optional arguments choose the commands in the fixes:
+
+    * `teardowns` lists the units whose teardown continues although they are declared. Their fix offers to abandon it.
+    * `source` is the Environment's `spec.source`.
+    * `request` is the command that continues a teardown.
+    * `is_rollback` marks a rollback or its plan.
+    """
+    reports = list(units)
+    if source is not None and source.is_preview:  # `nyl preview up` abandons such a teardown automatically
+        teardowns = ()
+    conditions = []
+    for report in reports:
+        is_teardown = report.unit in teardowns
+        unit_source = None if is_teardown else source  # a teardown does not run from the environment's source
+        warning = condition_warning(environment, report, unit_source, request, is_rollback=is_rollback)
+        if not warning:
+            continue
+        if is_teardown:
+            warning = with_abandon_teardown_fix(warning)
+        conditions.append(warning)
+    return (*conditions, *drift_warnings(environment, reports), *approval_warnings(environment, reports))
+
+
+def _forward_only_warning(environment: str, unit: str, kept_commit: str, *, awaits_retry: bool) -> Diagnostic:
+    message = f"unit {unit} is forward-only and stays at commit {kept_commit[:12]}"
+    if awaits_retry:
+        message += "; a later execution failed"
+        fix: str = Sentence(
+            "before you deploy a newer commit, check what that execution changed and run ",
+            retry_command(environment, unit),
+            ", or ",
+            unchanged_command(environment, unit),
+            " if it changed nothing",
+        )
+    else:
+        fix = (
+            "no action is needed; to run its older version, "
+            f"reconcile with `--source <commit> --unit {unit} --reapply --reason <text>`"
+        )
+    return Diagnostic(Code.UNIT_FORWARD_ONLY, message, fix, Severity.WARNING, environment, unit)
+
+
+def _resolution_diagnostics(environment: str, unit: str, resolution: Resolution) -> Iterator[Diagnostic]:
+    if resolution.kept_commit is not None:
+        yield _forward_only_warning(environment, unit, resolution.kept_commit, awaits_retry=resolution.awaits_retry)
+    yield from resolution.warnings
+    if resolution.error is not None:
+        yield from resolution.error.about(environment=environment).diagnostics
+    for producer in resolution.producers.values():
+        if isinstance(producer, Unavailable):
+            yield from producer.warnings

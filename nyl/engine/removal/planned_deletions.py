@@ -1,0 +1,163 @@
+"""Build a plan's rows for the units outside the ownership set."""
+
+from collections.abc import Mapping
+
+from nyl.core.sentences import Clauses, Phrase, Sentence, clauses_of
+from nyl.core.structs import replace
+from nyl.engine.model.results import Action, Leaving, LeavingEffect, UnitReport
+from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.model.unit_graph import are_local
+from nyl.engine.removal.teardown_reports import NEVER_RAN, Deletions
+from nyl.engine.rules.approvals import approve_option
+from nyl.engine.rules.exec_repairs import effective_policy, repair_of
+from nyl.engine.rules.lifecycle import is_in_progress, is_requested_or_started
+from nyl.engine.rules.teardown import (
+    READY_OR_UNAPPROVED,
+    TeardownDecision,
+    TeardownStatus,
+    how_to_keep,
+    queued_deletions,
+    teardown_trigger,
+)
+from nyl.project.templating.units import approval_policy
+from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
+
+# A plan's action follows from the unit's deletion policy, unless its status overrides that.
+_ACTIONS_BY_EFFECT = {
+    LeavingEffect.TEARDOWN: Action.TEARDOWN,
+    LeavingEffect.RETAIN: Action.RETAIN,
+    LeavingEffect.RELEASE: Action.RELEASE,
+}
+_ACTIONS_BY_STATUS = {
+    TeardownStatus.FAILED: Action.BLOCKED,
+    TeardownStatus.UNCERTAIN: Action.BLOCKED,
+    TeardownStatus.HELD: Action.HELD,
+    TeardownStatus.HAS_PRODUCERS: Action.RETAIN,
+}
+
+
+def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
+    """Return the actions of a reconcile with --allow-teardown, in teardown order."""
+    rows = {name: _planned_deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
+    # A unit that only waits for consumers which the same run deletes is not stopped.
+    for name in queued_deletions(deletions.record.decisions) & rows.keys():
+        if rows[name].cause is Cause.LEAVING_CONSUMER:
+            rows[name] = replace(rows[name], stop=None)
+    return rows
+
+
+def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
+    """Return the actions that `planned_deletions` omits: those of the `let_go` and `kept` units."""
+    reports = {}
+    for name in deletions.let_go():
+        detail = "it is not deployed, so only its state file is deleted"
+        reports[name] = UnitReport(name, deletions.kind_of(name), Action.RELEASE, detail=detail)
+    for name, document in deletions.kept():
+        if name in deletions.spared:
+            action = Action.RETAIN
+            reason = "the source commit lacks it"
+        elif document.lifecycle is LifecycleState.HELD:
+            action = Action.HELD
+            reason = ""
+        else:
+            action = Action.NONE
+            reason = "retained"
+        reports[name] = replace(deletions.recorded_report(name, action), reason=reason)
+    return reports
+
+
+def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
+    """Return a decided unit's row in a plan."""
+    decision = deletions.record.decisions[name]
+    document = deletions.record.documents[name]
+    effect = deletions.record.effects[name]
+    verdict = _ACTIONS_BY_STATUS.get(decision.status, _ACTIONS_BY_EFFECT[effect])
+    detail = _planned_detail(deletions, name, verdict)
+    report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
+    # The plan shows the action TEARDOWN as if --allow-teardown were given. The row's stop must still say what a plain
+    # reconcile reports: that the option is missing, or that the unit waits for an unfinished teardown (TEARDOWN_WAIT).
+    needed_options = decision.grant
+    needs_allow_teardown = needed_options is not None and needed_options.teardown
+    if needs_allow_teardown and report.cause is not Cause.TEARDOWN_WAIT:
+        return replace(report, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=needed_options))
+    return report
+
+
+def _planned_detail(deletions: Deletions, name: str, verdict: Action) -> str:
+    """Explain a plan's row: the options that the deletion needs, or else the reason for its decision."""
+    decision = deletions.record.decisions[name]
+    document = deletions.record.documents[name]
+    detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
+    if verdict is Action.BLOCKED:
+        detail = f"{decision.status.value}, waits for an operator: {detail}"
+    if name in deletions.record.unused:
+        detail = NEVER_RAN
+    if deletions.overrides_declaration(name) and how_to_keep(document) not in clauses_of(detail):
+        return Clauses(detail, how_to_keep(document))
+    return detail
+
+
+def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
+    """Describe the options that a teardown needs in order to start, as in "needs --allow-teardown", or return ''."""
+    # UNREADY needs --allow-incomplete, and HAS_DEPENDENTS may need --allow-dependents.
+    if decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY, TeardownStatus.HAS_DEPENDENTS):
+        return ""
+    # No option overrides a newer commit that may still need the unit.
+    if decision.cause is Cause.NEWER_COMMIT:
+        return ""
+    allow = [] if is_requested_or_started(document) else ["--allow-teardown"]
+    overrides = _overriding_options(decision, document)
+    approve = _approve_options(document, observed)
+    options = " and ".join([*allow, *overrides, *approve])
+    if not options:
+        return ""
+    # In a workflow, one approval replaces both --allow-teardown and --approve.
+    approval = ["an approval"] if allow or approve else []
+    in_workflow = " and ".join([*approval, *overrides])
+    return Sentence("needs ", Phrase(options, in_workflow=in_workflow), _obstacles(decision, document))
+
+
+def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> list[str]:
+    options: list[str] = []
+    if _has_only_local_dependents(decision):
+        options.append("--allow-dependents")
+    would_be_incomplete = bool(document.readiness)
+    if would_be_incomplete and not is_in_progress(document):
+        options.append("--allow-incomplete")
+    return options
+
+
+def _approve_options(document: DesiredUnit, observed: ObservedUnit | None) -> list[str]:
+    policy = effective_policy(approval_policy(document.resolved_spec), observed)
+    # A started teardown needs no new approval, unless `nyl exec` has repaired the unit since.
+    keeps_its_approval = is_in_progress(document) and repair_of(observed) is None
+    if not policy or keeps_its_approval:
+        return []
+    return [approve_option(document.unit.name, policy)]
+
+
+def _obstacles(decision: TeardownDecision, document: DesiredUnit) -> str:
+    """Return the clauses that follow the options, such as ", because it is used by app"."""
+    is_used = decision.status is TeardownStatus.HAS_DEPENDENTS
+    is_used_only_here = _has_only_local_dependents(decision)
+    text = ""
+    if is_used_only_here:
+        text += f", because it is {decision.reason}"
+    if document.readiness:
+        text += f", because {'; '.join(document.readiness)}"
+    if is_used and not is_used_only_here:
+        text += f"; starts once it is no longer {decision.reason}"
+    return text
+
+
+def _has_only_local_dependents(decision: TeardownDecision) -> bool:
+    return decision.status is TeardownStatus.HAS_DEPENDENTS and are_local(decision.dependents)
+
+
+def _deletion_reason(document: DesiredUnit, leaving: Leaving | None) -> str:
+    if leaving is not None:
+        return Clauses(leaving.why.phrase)
+    if document.deletion is None:
+        return ""
+    reason = document.deletion.reason
+    return Clauses(replace(teardown_trigger(reason), text=f"deleted ({reason})"))
