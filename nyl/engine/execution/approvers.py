@@ -30,10 +30,9 @@ from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.approvers import Approver, ApproverIdentity, ApproverLookup, ApproverQuery, ApproverSources
 from nyl.git.config import Identity
 
-_LOOKUP_SECONDS = 30.0
-"""The timeout of the `[approval] lookup` program."""
+_LOOKUP_TIMEOUT_SECONDS = 30.0
 _LOOKUP_GRACE_SECONDS = 2.0
-"""How long that program may take to shut down."""
+"""How long the lookup program may take to shut down."""
 
 _LOOKUP_FIELDS = ("by", "source", "url")
 _MAX_OUTPUT_BYTES = 64 * 1024
@@ -131,7 +130,7 @@ class ProjectLookup(Struct, frozen=True):
 
     argv: tuple[str, ...]
     programs: Programs
-    seconds: float = _LOOKUP_SECONDS
+    seconds: float = _LOOKUP_TIMEOUT_SECONDS
 
     def __call__(self, question: ApproverQuery) -> Approver:
         """Return the approvers. Raises NYL-APPROVAL-INVALID."""

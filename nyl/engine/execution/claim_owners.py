@@ -3,8 +3,8 @@
 Suppose that `dev/db` is about to apply a Terraform state that `prod/db` already uses. `owners_in_other_environments`
 indexes the units of `prod` by their claims, so that `ClaimGuard` finds the conflict.
 
-`Claims` map each resource to its instance id, such as a Terraform state's lineage. The id is None if it is unknown, and
-`ABSENT` if the resource does not exist yet. If `Claims` is None itself, the unit's resources are unknown.
+`Claims` map each resource to its instance id, such as a Terraform state's lineage, or to None if the id is unknown. If
+`Claims` is None itself, the unit's resources are unknown.
 """
 
 from collections.abc import Iterator, Mapping
@@ -96,7 +96,7 @@ def _recorded_claims(
         return document.claims
     if document.unit.uid is None:  # It never ran, or was torn down.
         return None
-    # Earlier versions stored no claims, so they are derived from the unit's source.
+    # Earlier releases of nyl stored no claims, so they are derived from the unit's source.
     claims = _derive_claims(units, document)
     if claims and has_receipt:
         # The receipt shows that the resources existed, but their instance ids are unknown.

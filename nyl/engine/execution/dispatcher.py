@@ -48,7 +48,7 @@ class ResultBatching:
         """Seconds to wait for more results after the first."""
 
     def pushed(self, seconds: float) -> None:
-        """Batch the results that arrive within a fraction of the last push's duration."""
+        """Set `linger` from the duration of the last push."""
         self.linger = min(seconds * _LINGER_SHARE, _MAX_LINGER)
 
 
@@ -64,11 +64,11 @@ class Dispatcher:
         from concurrent.futures import ThreadPoolExecutor
 
         self._pool = ThreadPoolExecutor(slots, thread_name_prefix="nyl-slot")
-        self._futures: dict[str, Future[None]] = {}
+        self._pending_futures: dict[str, Future[None]] = {}
         self._results: queue.SimpleQueue[Ended | Evaluated] = queue.SimpleQueue()
         self._slots = slots
         self._timeouts: dict[str, timedelta] = {}
-        self._began: dict[str, Instant] = {}
+        self._began_at: dict[str, Instant] = {}
         self.unsuccessful: list[str] = []
         """The units that failed, are uncertain or await approval, including those that `ended` has not returned yet."""
         self.succeeded: dict[str, Ended] = {}
@@ -83,17 +83,17 @@ class Dispatcher:
     @property
     def pending(self) -> int:
         """The number of queued or running units, and of results that `ended` has not returned yet."""
-        return len(self._futures)
+        return len(self._pending_futures)
 
     def start(self, started: Started) -> None:
         """Queue a unit for the next free slot."""
         self._timeouts[started.unit.name] = started.unit.rendered.timeout
-        self._futures[started.unit.name] = self._pool.submit(self._run_unit, started)
+        self._pending_futures[started.unit.name] = self._pool.submit(self._run_unit, started)
 
     def evaluate(self, name: str, evaluation: Callable[[], None], timeout: timedelta) -> None:
         """Run a deferred evaluation in a free slot. `timeout` is not enforced, but `due` includes it."""
         self._timeouts[name] = timeout
-        self._futures[name] = self._pool.submit(self._evaluate, name, evaluation)
+        self._pending_futures[name] = self._pool.submit(self._evaluate, name, evaluation)
 
     def due(self, starting: Collection[timedelta]) -> Instant | None:
         """Return the time by which all work will have finished or timed out, or None if there is no work.
@@ -101,10 +101,10 @@ class Dispatcher:
         `starting` has the timeouts of the units that are about to be submitted.
         """
         # Slot threads add entries meanwhile, so iterate over a copy.
-        began = dict(self._began)
+        began = dict(self._began_at)
         ends = [at + self._timeouts[name] for name, at in began.items()]
         queued_timeouts = list(starting)
-        queued_timeouts += [self._timeouts[name] for name in self._futures if name not in began]
+        queued_timeouts += [self._timeouts[name] for name in self._pending_futures if name not in began]
         if queued_timeouts:
             # At worst, each queued unit waits for all running ones and then takes the longest timeout.
             now = self._clock.now()
@@ -116,10 +116,10 @@ class Dispatcher:
 
     def withdraw(self, names: Collection[str] | None = None) -> frozenset[str]:
         """Cancel and return the units that no thread has picked up yet. `names` limits this to some units."""
-        wanted = self._futures if names is None else self._futures.keys() & names
-        withdrawn = frozenset(name for name in wanted if self._futures[name].cancel())
+        wanted = self._pending_futures if names is None else self._pending_futures.keys() & names
+        withdrawn = frozenset(name for name in wanted if self._pending_futures[name].cancel())
         for name in withdrawn:
-            del self._futures[name]
+            del self._pending_futures[name]
         return withdrawn
 
     def ended(
@@ -135,38 +135,38 @@ class Dispatcher:
             self._wait_for_first(results, cancellation, patience)
         self._wait_for_more(results, linger)
         while not self._results.empty():
-            self._collect(results, 0)
+            self._take_result(results, 0)
         return results
 
     def _wait_for_first(
         self, results: list[Ended | Evaluated], cancellation: CancellationToken, seconds: float
     ) -> None:
         was_cancelled = cancellation.cancelled
-        while self._futures and not results:
+        while self._pending_futures and not results:
             # Only a new cancellation ends the wait. After that, the run must still wait for its running units.
             if seconds <= 0 or cancellation.cancelled != was_cancelled:
                 return
-            self._collect(results, _CANCEL_POLL_SECONDS)
+            self._take_result(results, _CANCEL_POLL_SECONDS)
             seconds -= _CANCEL_POLL_SECONDS
 
     def _wait_for_more(self, results: list[Ended | Evaluated], seconds: float) -> None:
         until = self._clock.monotonic() + seconds
-        while results and self._futures:
+        while results and self._pending_futures:
             left = until - self._clock.monotonic()
             if left <= 0:
                 return
-            self._collect(results, left)
+            self._take_result(results, left)
 
-    def _collect(self, results: list[Ended | Evaluated], seconds: float) -> None:
+    def _take_result(self, results: list[Ended | Evaluated], seconds: float) -> None:
         with suppress(queue.Empty):
             result = self._results.get(timeout=seconds)
-            del self._futures[result.unit]
-            del self._began[result.unit]
+            del self._pending_futures[result.unit]
+            del self._began_at[result.unit]
             self.succeeded.pop(result.unit, None)
             results.append(result)
 
     def _evaluate(self, name: str, evaluation: Callable[[], None]) -> None:
-        self._began[name] = self._clock.now()
+        self._began_at[name] = self._clock.now()
         try:
             evaluation()
         except Exception as error:
@@ -177,8 +177,8 @@ class Dispatcher:
     def _run_unit(self, started: Started) -> None:
         self._listener(UnitStarted(started.environment, started.unit.name, started.decision.reason, started.changed))
         began_at = self._clock.now()
-        tick = self._clock.monotonic()
-        self._began[started.unit.name] = began_at
+        began_monotonic = self._clock.monotonic()
+        self._began_at[started.unit.name] = began_at
         outcome: AnyOutcome
         faults.point(f"before work on {started.unit.name}")
         try:
@@ -189,7 +189,7 @@ class Dispatcher:
             self.unsuccessful.append(started.unit.name)
         faults.point(f"after work on {started.unit.name}")
         ended_at = self._clock.now()
-        seconds = self._clock.monotonic() - tick
+        seconds = self._clock.monotonic() - began_monotonic
         ended = Ended(started, outcome, began_at, ended_at, seconds)
         self._listener(UnitEnded(started.environment, ended.unit, ended.result, ended.seconds, ended.error))
         if isinstance(outcome, Succeeded):

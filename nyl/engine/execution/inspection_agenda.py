@@ -1,4 +1,14 @@
-"""The agenda that inspects uncertain units."""
+"""The agenda that inspects uncertain units, to find out whether their executions were applied.
+
+Suppose that a run was killed while it executed `db`, whose recovery policy is `inspect`, and that `app` depends on it:
+
+1. `Inspections` passes the recorded document of `db` to its driver, which checks whether it was applied.
+2. If it was, `db` gets a receipt. If it had no effect, `discard_inconclusive` lets `db` start again in this run.
+3. `Executions` runs the units that are now ready, and `alternate_agendas` returns to step 1 if necessary.
+
+The scheduler calls `ready`, then `begin`, `checkpoint` and `advance` for each unit, and finally `renew`. It does not
+start a unit that is in `RunOutcome.ended`, whose names the methods receive as `ended`.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 

@@ -1,7 +1,7 @@
 """Check a unit's plan against its `Permission` and the policies, and apply it only if both allow that.
 
-Suppose that a run has --no-destroy, and the plan of `db` deletes a disk. `check_change` returns a `Stop` with the
-reason, and the unit's outcome is `LimitExceeded`, so that it awaits approval. A policy's denial is a `Failed` instead.
+Suppose that a run has --no-destroy, and the plan of `db` deletes a disk. The unit's outcome is then
+`LimitExceeded`, an `AwaitingApproval` with the reason and the plan. A policy's denial is a `Failed` instead.
 
 | The driver's method | Function | nyl checks |
 | --- | --- | --- |

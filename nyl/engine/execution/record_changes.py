@@ -1,4 +1,11 @@
-"""Compare a declared unit with its stored documents."""
+"""Compare a declared unit with its stored documents, to find out what has changed.
+
+Suppose that a commit edits only the `teardown` script of `db`. The unit does not run, but a later teardown uses its
+stored desired document, which may therefore need an update. `changed_without_running` decides that from two documents,
+and `changes_record` first builds the new one. `step_warnings` warns if the new script may not match the deployment.
+
+For a unit that does run, `changes_of` says how its inputs have changed.
+"""
 
 from collections.abc import Iterator, Mapping
 

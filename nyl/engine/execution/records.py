@@ -1,13 +1,10 @@
-"""Build the documents that a run stores about its units, and compare them with the stored ones.
+"""Build the documents that a run stores about its units.
 
 Each unit has two documents: the *desired* one has its spec and inputs, and the *observed* one has its receipt and any
 condition.
 
-* Before a unit starts, `desired_document` builds its desired document. `changes_of` says how its inputs have changed.
+* Before a unit starts, `desired_document` builds its desired document.
 * When the unit ends, `receipt_checkpoint` or `condition_checkpoint` builds its observed document.
-* A unit that does not run may still need a new desired document, for example after an edit of its `teardown` script.
-  `changed_without_running` decides that from two documents, and `changes_record` first builds the new one.
-  `step_warnings` warns if the new script may not match the deployment.
 * `audit_details` summarizes the approvals, forced units and drift repairs for the transition commit.
 
 A spec or an output can contain the value of a GitHub secret. The document then also stores where that text is, its

@@ -10,10 +10,13 @@ program. That runs in a slot too, so that it never delays a push.
 `Scheduler.run` asks its `agenda` which units are ready, and what their results unblock. A *wave* runs the ready units
 and all that they unblock, on the threads of a `Dispatcher`. `_run_until_done` repeats four steps for it:
 
-1. `_collect` takes the finished results, and `_check_stop` ends the wave after a cancellation or an expired lease.
+1. `_collect` takes the finished results. A cancellation or an expired lease stops the wave.
 2. `_queue_unblocked` queues the consumers that waited only for those units.
 3. The queued units get the free slots.
 4. `_push_and_start` pushes the results and the start records, and then starts the units.
+
+A start record whose unit does not start after all is *revoked*: the next push removes it. That happens if the wave
+stops, if a hold arrives with the push, or if the unit's plan turns out to need an approval.
 """
 
 import heapq
@@ -97,8 +100,7 @@ class Scheduler:
         self._cancellation = cancellation
         self._batching = ResultBatching()
         self._revoked_start_records: set[str] = set()
-        """The units whose start records the next push removes."""
-        self._must_push = False
+        self._has_unpushed_changes = False
         """Whether a result or a revoked start record is waiting for a push."""
         self._replaced_documents: dict[str, DesiredUnit | None] = {}
         """The documents that the start records replaced in the ledger, so that a start can be undone."""
@@ -106,8 +108,8 @@ class Scheduler:
 
     def run(self, agenda: Agenda) -> RunOutcome:
         """Run units until none is ready or the run stops."""
-        finished = self.outcome.ended
-        while not self._stopping:
+        finished = self.outcome.ended  # grows as units finish
+        while not self._run_must_stop:
             ready = agenda.ready(finished)
             if not ready:
                 break
@@ -123,7 +125,6 @@ class Scheduler:
         return self.outcome
 
     def _run_wave(self, agenda: Agenda, ready: Iterable[str]) -> _Wave:
-        """Run the ready units and all that they unblock."""
         with Dispatcher(self._concurrency, self._clock, self._listener) as dispatcher:
             wave = _Wave(agenda, dispatcher)
             wave.enqueue(ready)
@@ -131,7 +132,7 @@ class Scheduler:
                 self._run_until_done(wave)
             except Exception:
                 # Record the results of the running units first, or the next run would find them uncertain.
-                self._stop(wave)
+                self._stop_wave(wave)
                 self._run_until_done(wave)
                 raise
         return wave
@@ -139,24 +140,23 @@ class Scheduler:
     def extend_lease(self, timeout: timedelta, ledger: Ledger) -> bool:
         """Extend the lease for work that has no effects and so no start record. Return whether it may start."""
         self.outcome.cancelled = self._cancellation.cancelled
-        if self._stopping:
+        if self._run_must_stop:
             return False
         # This covers the work itself, and deciding on the units afterwards.
         deadline = self._clock.now() + timeout + self._resolution_timeout + self._grace
-        return self._send(Batch(checkpoints={}, starting={}, deadline=deadline), ledger)
+        return self._send_batch(Batch(checkpoints={}, starting={}, deadline=deadline), ledger)
 
     @property
-    def _stopping(self) -> bool:
+    def _run_must_stop(self) -> bool:
         outcome = self.outcome
-        must_stop = outcome.cancelled or outcome.stopped_by is not None
+        was_told_to_stop = outcome.cancelled or outcome.stopped_by is not None
         cannot_record = outcome.expired or outcome.interruption is not None
-        return must_stop or cannot_record
+        return was_told_to_stop or cannot_record
 
     def _run_until_done(self, wave: _Wave) -> None:
-        """Collect results, decide on the units that they unblock, push and start, until nothing is left."""
-        while wave.waiting or wave.dispatcher.pending or self._must_push:
+        while wave.waiting or wave.dispatcher.pending or self._has_unpushed_changes:
             finished = self._collect(wave)
-            self._check_stop(wave)
+            self._stop_wave_if_needed(wave)
             for name in finished:
                 self._queue_unblocked(name, wave)
             dequeued: list[str] = []
@@ -166,7 +166,7 @@ class Scheduler:
 
     def _collect(self, wave: _Wave) -> list[str]:
         """Record and return the finished units, waiting for one if there is nothing else to do."""
-        has_work = self._must_push or self._can_dequeue(wave)
+        has_work = self._has_unpushed_changes or self._can_dequeue(wave)
         results = wave.dispatcher.ended(self._cancellation, wait=not has_work, linger=self._batching.linger)
         for result in results:
             if isinstance(result, Ended):
@@ -188,13 +188,13 @@ class Scheduler:
         ready = (unit for unit in unblocked.ready if unit not in self.outcome.ended)
         wave.enqueue([*ready, *unblocked.deferred], wave.depths[name] + 1)
         if unblocked.stops:
-            self._stop(wave)
+            self._stop_wave(wave)
 
     def _can_dequeue(self, wave: _Wave, reserved_slots: int = 0) -> bool:
         """Return whether a unit is waiting, and a slot is free in addition to the reserved ones."""
         return bool(wave.waiting) and wave.dispatcher.pending + reserved_slots < self._concurrency
 
-    def _check_stop(self, wave: _Wave) -> None:
+    def _stop_wave_if_needed(self, wave: _Wave) -> None:
         """Stop if the run was cancelled, its lease has expired, or a unit has failed under --fail-fast."""
         self.outcome.cancelled = self._cancellation.cancelled
         if not self.outcome.expired:
@@ -203,15 +203,15 @@ class Scheduler:
         if self._fail_fast and self.outcome.stopped_by is None:
             # Ask the dispatcher, because a unit can fail during the push that records the next start.
             self.outcome.stopped_by = next(iter(wave.dispatcher.unsuccessful), None)
-        if self._stopping or wave.stopped:
-            self._stop(wave)
+        if self._run_must_stop or wave.stopped:
+            self._stop_wave(wave)
 
-    def _stop(self, wave: _Wave) -> None:
+    def _stop_wave(self, wave: _Wave) -> None:
         """Start no more units. Those that are running continue, and their results are still recorded."""
         wave.stopped = True
         wave.waiting.clear()
         withdrawn = wave.dispatcher.withdraw()
-        for name in withdrawn.difference(wave.evaluations):
+        for name in withdrawn.difference(wave.evaluations):  # an evaluation has no start record
             self._undo_start(name, wave.agenda)
 
     def _undo_start(self, name: str, agenda: Agenda) -> None:
@@ -227,7 +227,7 @@ class Scheduler:
     def _revoke_start_record(self, name: str) -> None:
         """Remove a start record with the next push. Otherwise, the unit would become uncertain if this run dies."""
         self._revoked_start_records.add(name)
-        self._must_push = True
+        self._has_unpushed_changes = True
 
     def _record_unapproved_plan(self, name: str, outcome: AwaitingApproval, agenda: Agenda) -> None:
         """Handle a driver that made no change because its plan differs from the approved one."""
@@ -247,7 +247,7 @@ class Scheduler:
         checkpoint = agenda.checkpoint(ended)
         agenda.ledger.results[ended.unit] = checkpoint
         self.outcome.unrecorded[ended.unit] = checkpoint
-        self._must_push = True
+        self._has_unpushed_changes = True
 
     def _push_and_start(self, names: Collection[str], wave: _Wave) -> None:
         """Push the unrecorded results with the start records of `names`, and then start or evaluate each unit."""
@@ -255,10 +255,10 @@ class Scheduler:
         to_evaluate = [name for name in names if name not in starting]
         if not self._push_if_needed(starting, to_evaluate, wave):
             # If a unit ran without a start record and this run died, the next run would not know about its effects.
-            self._stop(wave)
+            self._stop_wave(wave)
             return
         # The run may have been cancelled, or a unit may have failed, during the push.
-        self._check_stop(wave)
+        self._stop_wave_if_needed(wave)
         for name in names:
             if name in starting:
                 self._start_unless_prevented(name, starting[name], wave)
@@ -268,7 +268,7 @@ class Scheduler:
     def _push_if_needed(self, starting: Mapping[str, Started], to_evaluate: Collection[str], wave: _Wave) -> bool:
         """Push with a deadline that covers all running and starting work. Return False if the push failed."""
         resolution_deadline = self._clock.now() + self._resolution_timeout
-        has_records = self._must_push or bool(starting)
+        has_records = self._has_unpushed_changes or bool(starting)
         # An evaluation has no start record, and needs a push only to extend the lease.
         needs_longer_lease = bool(to_evaluate) and resolution_deadline > self._session.lease.deadline
         if not (has_records or needs_longer_lease):
@@ -277,7 +277,7 @@ class Scheduler:
         timeouts += [self._resolution_timeout] * len(to_evaluate)
         # With no unit running, the lease must still cover deciding on units, preparing teardowns and the final commit.
         latest_end = wave.dispatcher.due(timeouts) or resolution_deadline
-        return self._push(starting, latest_end + self._grace, wave)
+        return self._push_records(starting, latest_end + self._grace, wave)
 
     def _start_unless_prevented(self, name: str, started: Started, wave: _Wave) -> None:
         """Start a unit, unless the run has stopped or the push has brought a hold for it."""
@@ -295,7 +295,7 @@ class Scheduler:
         # Unless the run has stopped, the agenda now decides on the held unit and its consumers.
         self._queue_unblocked(name, wave)
 
-    def _push(self, starting: Mapping[str, Started], deadline: Instant, wave: _Wave) -> bool:
+    def _push_records(self, starting: Mapping[str, Started], deadline: Instant, wave: _Wave) -> bool:
         """Push the unrecorded results with new start records, read new holds, and return whether it succeeded."""
         records = {name: started.document for name, started in starting.items()}
         approvals = approvals_of(self.facts, {name: started.decision for name, started in starting.items()})
@@ -316,8 +316,8 @@ class Scheduler:
             shortens=True,  # the deadline may move closer, so that a killed job blocks other runs for less time
             later=new_results,
         )
-        self._must_push = False
-        if not self._send(batch, wave.agenda.ledger):
+        self._has_unpushed_changes = False
+        if not self._send_batch(batch, wave.agenda.ledger):
             # The push may have arrived although it failed, with start records of units that will not start.
             self._revoked_start_records.update(starting)
             return False
@@ -325,7 +325,7 @@ class Scheduler:
         self._revoked_start_records.clear()
         return True
 
-    def _send(self, batch: Batch, ledger: Ledger) -> bool:
+    def _send_batch(self, batch: Batch, ledger: Ledger) -> bool:
         """Push a batch and add the holds that it finds to the ledger. The first error interrupts the run."""
         before = self._clock.monotonic()
         try:

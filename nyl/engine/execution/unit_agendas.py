@@ -1,16 +1,12 @@
-"""The agendas that execute ready units and inspect uncertain ones.
+"""The agenda that executes the ready units. The `Resolver` decides each unit's status.
 
-`agenda.py` explains the order in which the scheduler calls their methods. The `Resolver` decides each unit's status.
+Suppose that `db` is ready, and that `app` depends on it. The scheduler calls the methods of `Executions` in this order:
 
-Suppose that a run was killed while it executed `db`, on which `app` depends. The recovery policy of `db` then decides
-what follows. With `converge`, `db` is safe to run again. With `inspect`:
+1. `ready` returns `db`. `begin` builds its start record, and the function that executes it.
+2. `checkpoint` turns its outcome into a receipt or a condition.
+3. `advance` finds that `app` is ready now. Once no unit is running, `renew` resolves the units again.
 
-1. `Inspections` passes the recorded document of `db` to its driver, which checks whether it was applied.
-2. If it was, `db` gets a receipt. If it had no effect, `discard_inconclusive` lets `db` start again in this run.
-3. `Executions` runs the units that are now ready, and `alternate_agendas` returns to step 1 if necessary.
-
-The scheduler does not start a unit that is in `RunOutcome.ended`. `discard_inconclusive` and `resolve_again` therefore
-delete a unit's entry to let it start a second time.
+A unit in `RunOutcome.ended` does not start again, so `resolve_again` deletes its entry to let it run a second time.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping

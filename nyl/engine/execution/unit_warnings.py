@@ -1,4 +1,10 @@
-"""Collect the errors and warnings about units that do not proceed."""
+"""Collect the errors and warnings about declared units, for reconcile, plan and status.
+
+Suppose that `db` has failed, and that `app` refers to an output that does not exist:
+
+* `condition_warnings` reads the report's rows, and returns a warning with the command that retries `db`.
+* `resolution_errors` returns the error that nyl found in `app` while it decided whether that unit must run.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
@@ -60,7 +66,19 @@ def condition_warnings(
     return (*conditions, *drift_warnings(environment, reports), *approval_warnings(environment, reports))
 
 
+def _resolution_diagnostics(environment: str, unit: str, resolution: Resolution) -> Iterator[Diagnostic]:
+    if resolution.kept_commit is not None:
+        yield _forward_only_warning(environment, unit, resolution.kept_commit, awaits_retry=resolution.awaits_retry)
+    yield from resolution.warnings
+    if resolution.error is not None:
+        yield from resolution.error.about(environment=environment).diagnostics
+    for producer in resolution.producers.values():
+        if isinstance(producer, Unavailable):
+            yield from producer.warnings
+
+
 def _forward_only_warning(environment: str, unit: str, kept_commit: str, *, awaits_retry: bool) -> Diagnostic:
+    """Warn that a rollback skips a unit with `forwardOnly: true`, which stays deployed at `kept_commit`."""
     message = f"unit {unit} is forward-only and stays at commit {kept_commit[:12]}"
     if awaits_retry:
         message += "; a later execution failed"
@@ -77,14 +95,3 @@ def _forward_only_warning(environment: str, unit: str, kept_commit: str, *, awai
             f"reconcile with `--source <commit> --unit {unit} --reapply --reason <text>`"
         )
     return Diagnostic(Code.UNIT_FORWARD_ONLY, message, fix, Severity.WARNING, environment, unit)
-
-
-def _resolution_diagnostics(environment: str, unit: str, resolution: Resolution) -> Iterator[Diagnostic]:
-    if resolution.kept_commit is not None:
-        yield _forward_only_warning(environment, unit, resolution.kept_commit, awaits_retry=resolution.awaits_retry)
-    yield from resolution.warnings
-    if resolution.error is not None:
-        yield from resolution.error.about(environment=environment).diagnostics
-    for producer in resolution.producers.values():
-        if isinstance(producer, Unavailable):
-            yield from producer.warnings

@@ -56,15 +56,15 @@ class HidingFiles:
         declaration = lineage.newest.get(self._commit)
         if declaration is None:  # the commit seems to have deleted the unit
             yield from self._unreadable_declarations(document, lineage)
-            yield from self._unreadable_groups(document)
+            yield from self._files_hiding_groups(document)
         elif not declaration.selected:  # the environment's selector does not match its labels
-            yield from self._unreadable_former_file(document, declaration)
-            yield from self._unreadable_groups(document)
+            yield from self._unreadable_recorded_file(document, declaration)
+            yield from self._files_hiding_groups(document)
         else:  # it is selected, but may be disabled
-            yield from self._skipped_groups()
+            yield from self._invalid_group_documents()
             # The values of a group can only enable a unit through a template.
             if declaration.templated:
-                yield from self._unreadable_groups(document)
+                yield from self._files_hiding_groups(document)
 
     def _unreadable_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
@@ -99,7 +99,7 @@ class HidingFiles:
             yield from self._files.encoded_since(None, unit.kind, unit.name)
             for link in self._files.links:
                 declares = self._link_declares(link, unit)
-                if declares or declares is None:
+                if declares or declares is None:  # None if the link's content is unavailable
                     yield link
             return
         # Treat the recorded commit as the last declaration, and this commit as its removal. In a rollback, however,
@@ -146,7 +146,8 @@ class HidingFiles:
         if path in before.listing:
             return False
         is_directory_gone = not any(self._files.listing.under(posixpath.dirname(file)))
-        return path.endswith(SUFFIXES) or is_directory_gone
+        is_named_like_resource_file = path.endswith(SUFFIXES)
+        return is_named_like_resource_file or is_directory_gone
 
     def _may_have_changed(self, link: Unreadable, before: CommitFiles) -> bool:
         """Return whether the content behind a link may differ from that in `before`."""
@@ -163,7 +164,7 @@ class HidingFiles:
             return None
         return any(self._may_declare(document, unit) for document in documents)
 
-    def _unreadable_former_file(self, document: DesiredUnit, deselected: Declaration) -> Iterator[Unreadable]:
+    def _unreadable_recorded_file(self, document: DesiredUnit, deselected: Declaration) -> Iterator[Unreadable]:
         """Yield the file that declared a deselected unit in its recorded commit, if that file is now unreadable."""
         recorded = self._recorded_declaration(document)
         if recorded is None or recorded.file == deselected.file:
@@ -171,18 +172,18 @@ class HidingFiles:
         # The deselected document may be another environment's new unit, while this one is still in its old file.
         yield from self._if_unreadable(recorded.file, before=self._files_at(document.source_commit))
 
-    def _skipped_groups(self) -> Iterator[Unreadable]:
+    def _invalid_group_documents(self) -> Iterator[Unreadable]:
         for skipped in self._files.project.unreadable():
             if _GROUP in skipped.kinds:
                 yield skipped
 
-    def _unreadable_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
+    def _files_hiding_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
         """Yield the unreadable files that may declare a group of the deployed commit or of the recorded commit."""
         for commit in dict.fromkeys((self._deployed, document.source_commit)):
             if commit is not None and self._history.has_commit(commit):
-                yield from self._groups_unreadable_since(self._files_at(commit))
+                yield from self._files_hiding_groups_of(self._files_at(commit))
 
-    def _groups_unreadable_since(self, before: CommitFiles) -> Iterator[Unreadable]:
+    def _files_hiding_groups_of(self, before: CommitFiles) -> Iterator[Unreadable]:
         """Yield the files that may still declare a group which applied to the environment in `before`.
 
         A group that becomes unreadable takes its selector and its values with it, so its units seem to leave.
@@ -193,7 +194,7 @@ class HidingFiles:
             is_still_readable = name in self._files.project.groups
             if is_still_readable or not has_applied:
                 continue
-            for skipped in self._skipped_groups():
+            for skipped in self._invalid_group_documents():
                 if name in skipped.names:
                     yield skipped
             yield from self._if_unreadable(group.location.file, before)

@@ -89,8 +89,8 @@ def mark_leaving_units(
         if transition.change is LifecycleChange.KEPT:
             continue
         # A run with --unit must not start the deletion of units that it was not asked about.
-        has_returned = transition.change in RETURNS
-        if not deletes and not has_returned:
+        may_apply = deletes or transition.change in RETURNS
+        if not may_apply:
             continue
         transitions[name] = transition
         before[name] = document
@@ -165,7 +165,7 @@ def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: Recor
     document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
     # Ignore an earlier mark, which would decide the effect in place of the policy and the driver.
     effect = kinds.leaving_effect(replace(document, deletion=None))
-    # `nyl teardown --all` lists only the units that share the resources, and that it does not tear down.
+    # Under `nyl teardown --all`, a look-alike is always a unit that stays and has the same resources.
     successor = ledger.look_alikes.get(name)
     if successor is None:
         return with_teardown_request(document, intent, effect)

@@ -62,20 +62,20 @@ class _LookAlikeSearch:
         self._state = state
         self._history = history
         succeeded = {name for name, observed in state.observed.items() if observed.receipt}
-        self._new = units.keys() - succeeded
+        self._new = units.keys() - succeeded  # A unit counts as new until it has a receipt.
         self._new_or_leaving = self._new | leaving
         record = state.environment_record
-        self._owned_at_last_run = set(record.ownership if record else ())
+        self._selected_at_last_run = set(record.ownership if record else ())
         self._by_present_or_former_name: dict[str, RenderedUnit] = {}
         for unit in units.values():
             for name in (unit.name, *unit.rendered.former_names):
                 self._by_present_or_former_name[name] = unit.rendered
-        self._comparable_spec = cache(self._comparable_spec_of)
+        self._comparable_spec = cache(self._build_comparable_spec)
 
     def best_match(self, name: str) -> LookAlike | None:
         """Return the declared unit that most probably replaces a leaving one."""
         leaving = self._state.desired[name]
-        successor = self._known_successor(leaving)
+        successor = self._declared_successor(leaving)
         if successor is not None:
             return LookAlike(successor, shares_resources=True)
         candidates = self._candidates(name, leaving)
@@ -86,9 +86,9 @@ class _LookAlikeSearch:
             return LookAlike(renamed, shares_resources=True)
         return self._most_similar(leaving, candidates)
 
-    def _known_successor(self, leaving: DesiredUnit) -> RenderedUnit | None:
+    def _declared_successor(self, leaving: DesiredUnit) -> RenderedUnit | None:
         """Return the recorded successor while it is declared. It may have run since, and then no longer looks new."""
-        name = _recorded_successor(leaving, self._units)
+        name = _successor_name(leaving, self._units)
         if name is None:
             return None
         successor = self._by_present_or_former_name.get(name)
@@ -101,7 +101,7 @@ class _LookAlikeSearch:
         names: Set[str] = self._new
         # A hold or a run with --unit delays marking a removed unit as deleting. Its successor may have run in the
         # meantime, and is then no longer new.
-        left_without_deletion = leaving.deletion is None and name not in self._owned_at_last_run
+        left_without_deletion = leaving.deletion is None and name not in self._selected_at_last_run
         if left_without_deletion:
             names = self._units.keys()
         kind = (leaving.unit.api_version, leaving.unit.kind)
@@ -141,12 +141,12 @@ class _LookAlikeSearch:
         sharing = [match for match in matches if match.shares_resources]
         return next(chain(sharing, matches), None)
 
-    def _comparable_spec_of(self, name: str) -> Data:
+    def _build_comparable_spec(self, name: str) -> Data:
         unit = self._units[name]
         return _comparable(unit.rendered.spec, unit.driver, self._new_or_leaving)
 
 
-def _recorded_successor(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> str | None:
+def _successor_name(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> str | None:
     """Return the successor that an earlier run found, or else a former name that is declared again."""
     if leaving.deletion and leaving.deletion.successor:
         return leaving.deletion.successor

@@ -1,4 +1,9 @@
-"""Build a plan's rows for the units outside the ownership set."""
+"""Build the rows of `nyl plan` for the units outside the ownership set.
+
+Suppose that a commit removes `db`. Its row has the action TEARDOWN, and the detail "needs --allow-teardown".
+`planned_deletions` builds such rows from each leaving unit's `TeardownDecision`. `planned_rest` adds the units that
+need no decision, such as tombstones. A row's `Stop` says why a reconcile without options would not proceed.
+"""
 
 from collections.abc import Mapping
 
@@ -47,13 +52,13 @@ def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> d
 
 
 def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
-    """Return the actions that `planned_deletions` omits: those of the `let_go` and `kept` units."""
+    """Return the actions of the units that left while they were not deployed, and of those that stay recorded."""
     reports = {}
     for name in deletions.let_go():
         detail = "it is not deployed, so only its state file is deleted"
         reports[name] = UnitReport(name, deletions.kind_of(name), Action.RELEASE, detail=detail)
     for name, document in deletions.kept():
-        if name in deletions.spared:
+        if name in deletions.spared:  # a hotfix, for example, lacks the unit without having removed it
             action = Action.RETAIN
             reason = "the source commit lacks it"
         elif document.lifecycle is LifecycleState.HELD:
@@ -67,7 +72,6 @@ def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
 
 
 def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
-    """Return a decided unit's row in a plan."""
     decision = deletions.record.decisions[name]
     document = deletions.record.documents[name]
     effect = deletions.record.effects[name]
@@ -92,7 +96,8 @@ def _planned_detail(deletions: Deletions, name: str, verdict: Action) -> str:
         detail = f"{decision.status.value}, waits for an operator: {detail}"
     if name in deletions.record.unused:
         detail = NEVER_RAN
-    if deletions.overrides_declaration(name) and how_to_keep(document) not in clauses_of(detail):
+    is_torn_down_although_declared = deletions.overrides_declaration(name)
+    if is_torn_down_although_declared and how_to_keep(document) not in clauses_of(detail):
         return Clauses(detail, how_to_keep(document))
     return detail
 
@@ -105,21 +110,21 @@ def _required_options(decision: TeardownDecision, document: DesiredUnit, observe
     # No option overrides a newer commit that may still need the unit.
     if decision.cause is Cause.NEWER_COMMIT:
         return ""
-    allow = [] if is_requested_or_started(document) else ["--allow-teardown"]
+    allow_teardown = [] if is_requested_or_started(document) else ["--allow-teardown"]
     overrides = _overriding_options(decision, document)
     approve = _approve_options(document, observed)
-    options = " and ".join([*allow, *overrides, *approve])
+    options = " and ".join([*allow_teardown, *overrides, *approve])
     if not options:
         return ""
     # In a workflow, one approval replaces both --allow-teardown and --approve.
-    approval = ["an approval"] if allow or approve else []
+    approval = ["an approval"] if allow_teardown or approve else []
     in_workflow = " and ".join([*approval, *overrides])
-    return Sentence("needs ", Phrase(options, in_workflow=in_workflow), _obstacles(decision, document))
+    return Sentence("needs ", Phrase(options, in_workflow=in_workflow), _because_clauses(decision, document))
 
 
 def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> list[str]:
     options: list[str] = []
-    if _has_only_local_dependents(decision):
+    if _is_used_only_in_own_environment(decision):
         options.append("--allow-dependents")
     would_be_incomplete = bool(document.readiness)
     if would_be_incomplete and not is_in_progress(document):
@@ -136,21 +141,21 @@ def _approve_options(document: DesiredUnit, observed: ObservedUnit | None) -> li
     return [approve_option(document.unit.name, policy)]
 
 
-def _obstacles(decision: TeardownDecision, document: DesiredUnit) -> str:
+def _because_clauses(decision: TeardownDecision, document: DesiredUnit) -> str:
     """Return the clauses that follow the options, such as ", because it is used by app"."""
     is_used = decision.status is TeardownStatus.HAS_DEPENDENTS
-    is_used_only_here = _has_only_local_dependents(decision)
+    is_used_only_here = _is_used_only_in_own_environment(decision)
     text = ""
     if is_used_only_here:
         text += f", because it is {decision.reason}"
-    if document.readiness:
+    if document.readiness:  # the reasons that the teardown would be incomplete
         text += f", because {'; '.join(document.readiness)}"
     if is_used and not is_used_only_here:
         text += f"; starts once it is no longer {decision.reason}"
     return text
 
 
-def _has_only_local_dependents(decision: TeardownDecision) -> bool:
+def _is_used_only_in_own_environment(decision: TeardownDecision) -> bool:
     return decision.status is TeardownStatus.HAS_DEPENDENTS and are_local(decision.dependents)
 
 

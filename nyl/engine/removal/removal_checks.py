@@ -60,7 +60,9 @@ def check_removals(
     warnings = []
     for name, document in leaving.items():
         updated = kinds.with_policy(document, policies[name])
-        if forks is not None and (spared_since_commit := _commit_if_spared(prepared, ledger, forks, kinds, updated)):
+        if forks is not None and (
+            spared_since_commit := _declaring_commit_if_spared(prepared, ledger, forks, kinds, updated)
+        ):
             updated = mark_retained(updated, spared_since_commit)  # makes it a tombstone
             # Skip the warning if the unit has no teardown, because the user then has nothing to decide. Also skip it if
             # the source commit declares the name with another kind, because nyl then releases the tombstone at once.
@@ -68,7 +70,7 @@ def check_removals(
                 warnings.append(kept_warning(prepared.name, name, prepared.source.commit, spared_since_commit))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
-    ledger.rolled_back = _declared_in_checkout(workspace, prepared, leaving.values())
+    ledger.rolled_back = _enabled_in_checkout(workspace, prepared, leaving.values())
     return tuple(warnings)
 
 
@@ -103,7 +105,7 @@ def _newest_policies(
     return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
 
 
-def _commit_if_spared(
+def _declaring_commit_if_spared(
     prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, kinds: RecordedKinds, document: DesiredUnit
 ) -> str | None:
     """Return the last deployed commit that declared a leaving unit, or None if the unit is not to be spared.
@@ -159,7 +161,7 @@ def _source_or_snapshot_base(prepared: PreparedEnvironment) -> str | None:
     return source.snapshot.base if source.snapshot else source.commit
 
 
-def _declared_in_checkout(
+def _enabled_in_checkout(
     workspace: Workspace, prepared: PreparedEnvironment, documents: Iterable[DesiredUnit]
 ) -> frozenset[str]:
     """Return the leaving units that HEAD enables, if the source commit does not contain HEAD."""

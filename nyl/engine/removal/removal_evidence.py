@@ -31,7 +31,7 @@ from nyl.project.unreadable import Unreadable
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.renaming import former_names
 
-_DISABLE = "declare it in a plain file with `enabled: false` and no template tags"
+_HOW_TO_DISABLE = "declare it in a plain file with `enabled: false` and no template tags"
 
 
 def deletion_policies(
@@ -126,6 +126,7 @@ class RemovalEvidence:
                     raise self._unreadable_error(unit.name, unreadable)
                 if declaration.policy is DeletionPolicy.RETAIN:
                     return True
+            # A Git filter, such as git-crypt, may hide a declaration with the former name.
             filtered = next(self._files.filtered_declarations(unit.kind, former_name), None)
             if filtered is not None:
                 raise self._unreadable_error(unit.name, filtered)
@@ -142,8 +143,10 @@ class RemovalEvidence:
             is_still_renamed = has_other_name and self._history.selected(document.unit, commit) is not None
             if is_still_renamed:
                 continue
-            # If A already declared the name next to `db`, no revert has restored it.
-            is_separate_unit = self._was_declared(document, name) or self._was_declared(document, declaration.name)
+            # If the commit of the rename (A) also declared the name next to `db`, no revert has restored it.
+            is_separate_unit = self._recorded_commit_declares(document, name) or self._recorded_commit_declares(
+                document, declaration.name
+            )
             if is_separate_unit:
                 continue
             # A Retain from before the rename may have been removed on purpose since.
@@ -151,7 +154,7 @@ class RemovalEvidence:
             if not precedes_rename:
                 yield commit, declaration
 
-    def _was_declared(self, document: DesiredUnit, name: str) -> bool:
+    def _recorded_commit_declares(self, document: DesiredUnit, name: str) -> bool:
         """Return whether the unit's recorded commit declares a unit with this name."""
         if not self._history.has_commit(document.source_commit):
             return False
@@ -164,7 +167,7 @@ class RemovalEvidence:
         if found.is_opaque:  # only the file's path is known
             code = Code.DECLARATION_UNREADABLE
             relation = "may be declared or selected here"
-            fix += f"; to remove the unit instead, {_DISABLE}"
+            fix += f"; to remove the unit instead, {_HOW_TO_DISABLE}"
         elif unit in found.names:
             relation = "is declared"
             fix += "; to remove the unit, delete its declaration"
@@ -177,7 +180,7 @@ class RemovalEvidence:
         return NylError(
             Code.SOURCE_MISSING,
             f"{self._unknown_policy(unit)}: this shallow clone lacks the history of commit {self._commit[:12]}.",
-            f"run `git fetch --unshallow`, or {_DISABLE}",
+            f"run `git fetch --unshallow`, or {_HOW_TO_DISABLE}",
             environment=environment,
             unit=unit,
         )
@@ -190,7 +193,7 @@ class RemovalEvidence:
         return NylError(
             Code.DECLARATION_UNREADABLE,
             f"{self._unknown_policy(unit)}: {problem}.",
-            f"{_DISABLE}, with labels that {environment} selects and the intended `deletionPolicy`",
+            f"{_HOW_TO_DISABLE}, with labels that {environment} selects and the intended `deletionPolicy`",
             environment=environment,
             unit=unit,
             location=Location(file),

@@ -42,31 +42,31 @@ def with_rename_fixes(
         if _is_too_late_to_rename(ledger, warnings, old):
             warnings = [warning for warning in warnings if warning != rename_warning]
         else:
-            warnings = _with_rename_fix(ledger, warnings, old, rename_warning)
+            warnings = _with_fix_of_one_rename(ledger, warnings, old, rename_warning)
             rename_fixes.append(rename_warning.fix)
     # The warning that lists all leaving units gets these fixes only if they cover each of them.
     every_unit_has_a_fix = len(rename_fixes) == len(leaving)
     if rename_fixes and every_unit_has_a_fix:
         summaries = [warning for warning in warnings if warning.code is Code.PLAN_UNITS_LEAVING]
-        return tuple(_with_fix(warnings, summaries, Clauses(*rename_fixes)))
+        return tuple(_replace_fixes(warnings, summaries, Clauses(*rename_fixes)))
     return tuple(warnings)
 
 
 def moved_warning(ledger: Ledger, old: str) -> Diagnostic:
     """Build NYL-UNIT-MOVED for a leaving unit that has a look-alike or a twin."""
     leaving = ledger.desired_of(old) or ledger.snapshot.desired.get(old)
-    warning = _warning_without_hint(ledger, old)
+    warning = _moved_warning_without_claims_hint(ledger, old)
     if leaving is None:
         return warning
     return replace(warning, fix=with_claims_hint(warning.fix, leaving, ledger.look_alikes[old]))
 
 
-def _warning_without_hint(ledger: Ledger, old: str) -> Diagnostic:
+def _moved_warning_without_claims_hint(ledger: Ledger, old: str) -> Diagnostic:
     environment = ledger.snapshot.environment
     match = ledger.look_alikes[old]
     new = match.unit
     if match.environment is None:  # a rename within this environment
-        has_run = ledger.provenance_of(new.name) is not None
+        has_run = _has_run(ledger, new.name)
         return look_alike_warning(environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
     fix = Sentence(f"drop {old} and keep the resources with ", command("state forget", environment, unit=old))
     if new.name == old:
@@ -108,7 +108,9 @@ def is_guess(leaving: DesiredUnit, twin: LookAlike) -> bool:
     return leaving.unit.kind != SCRIPT_KIND or not have_claims(leaving.spec, twin.unit.spec)
 
 
-def _with_rename_fix(ledger: Ledger, diagnostics: list[Diagnostic], old: str, warning: Diagnostic) -> list[Diagnostic]:
+def _with_fix_of_one_rename(
+    ledger: Ledger, diagnostics: list[Diagnostic], old: str, warning: Diagnostic
+) -> list[Diagnostic]:
     """Copy the fix of one NYL-UNIT-MOVED `warning` to the diagnostics that the same rename causes."""
     # After a move to another environment, the warning is about the old unit, so `new` equals `old`.
     new = str(warning.unit)
@@ -116,14 +118,14 @@ def _with_rename_fix(ledger: Ledger, diagnostics: list[Diagnostic], old: str, wa
     # also says what to do if the two units are unrelated.
     if _has_run(ledger, new):
         return diagnostics
-    return _with_fix(diagnostics, _caused_by_rename(ledger, diagnostics, old, new), warning.fix)
+    return _replace_fixes(diagnostics, _caused_by_rename(ledger, diagnostics, old, new), warning.fix)
 
 
 def _has_run(ledger: Ledger, unit: str) -> bool:
     return ledger.provenance_of(unit) is not None  # it has a receipt
 
 
-def _with_fix(diagnostics: Iterable[Diagnostic], chosen: Sequence[Diagnostic], fix: str) -> list[Diagnostic]:
+def _replace_fixes(diagnostics: Iterable[Diagnostic], chosen: Sequence[Diagnostic], fix: str) -> list[Diagnostic]:
     return [replace(each, fix=fix) if each in chosen else each for each in diagnostics]
 
 

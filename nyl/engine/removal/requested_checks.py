@@ -41,7 +41,7 @@ class _SelectedSource(Struct, frozen=True):
     commit: str | None
     """None if the environment has none, as before its first promotion or after its branch was deleted."""
     is_allowed: bool
-    """Whether a reconcile may run from it."""
+    """Whether a reconcile may run from it. That is false, for example, for an unmerged branch."""
 
 
 def check_decommission(
@@ -99,7 +99,7 @@ def current_commits(workspace: Workspace, environment: Environment, ledger: Ledg
 def _retained_outside_source(
     workspace: Workspace, environment: Environment, source: str | None, documents: Collection[DesiredUnit]
 ) -> set[str]:
-    """Return the units that the checkout retains, and those that a hotfix lacks and any allowed ref retains."""
+    """Return the units with Retain in the checkout, and those that a hotfix lacks but a deployable branch retains."""
     retained = set(retained_in_checkout(workspace, environment, source, documents))
     spared = [document.unit for document in documents if spared_since(document)]
     if not spared:

@@ -1,12 +1,8 @@
 """Build the report rows of the units outside the ownership set.
 
-Suppose that a commit removes `db`, and `teardowns.py` has decided that its teardown waits for --allow-teardown. Each
-command reports that decision as a row, whose `verdict` has a different type for each:
-
-    Command                   Rows from                               Verdict of `db`
-    nyl reconcile, teardown   `Deletions.results`                     Result.PENDING_TEARDOWN
-    nyl status                `Deletions.states`                      UnitState.PENDING_TEARDOWN
-    nyl plan                  `planned_deletions`, `planned_rest`     Action.TEARDOWN
+Suppose that a commit removes `db`, and `teardowns.py` has decided that its teardown waits for --allow-teardown. The
+row of `db` then has the verdict PENDING_TEARDOWN. `Deletions.results` builds the rows of a run, and `Deletions.states`
+those of `nyl status`. `planned_deletions.py` builds a plan's rows from the same `Deletions`.
 
 Three methods of `Deletions` list the units that get a row:
 
@@ -167,7 +163,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def results(self, unstarted: str) -> dict[str, UnitReport]:
         """Return each unit's result. `unstarted` explains why ready teardowns did not start."""
-        reports = {name: self._result(name, unstarted) for name in self.decided()}
+        reports = {name: self._run_row(name, unstarted) for name in self.decided()}
         for name in self.let_go():
             detail = "it was not deployed"
             reports[name] = UnitReport(name, self.kind_of(name), Result.REMOVED, detail=detail)
@@ -186,7 +182,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
         `leaving` explains units that have left the ownership set since the last run.
         """
-        reports = {name: self._state(name, running, leaving.get(name)) for name in self.decided()}
+        reports = {name: self._status_row(name, running, leaving.get(name)) for name in self.decided()}
         for name, document in self.kept():
             held = document.lifecycle is LifecycleState.HELD
             report = self.recorded_report(name, UnitState.HELD if held else UnitState.RETAINED)
@@ -196,7 +192,7 @@ class Deletions(Struct, frozen=True, dict=True):
     def inherited(self, owned: Set[str]) -> dict[str, UnitReport]:
         """Return the results that dead runs left for units outside `owned`. A run with --unit reports only these."""
         names = sorted(self.ledger.takeover.touched - owned)
-        return {name: self._imported(name) for name in names}
+        return {name: self._dead_run_row(name) for name in names}
 
     def decided(self) -> Iterator[str]:
         """Yield the units with a teardown decision. Held units of the ownership set get their rows elsewhere."""
@@ -220,16 +216,15 @@ class Deletions(Struct, frozen=True, dict=True):
             name for name in self.settlement.having(LifecycleChange.DROPPED) if name not in self.settlement.owned
         )
 
-    def _result(self, name: str, why_unstarted: str) -> UnitReport:
-        """Return a decided unit's row in a run."""
+    def _run_row(self, name: str, why_unstarted: str) -> UnitReport:
         ended = self.outcome.ended.get(name)
         if ended is not None:
-            return self._finished(ended, self._decision(name))
+            return self._finished_row(ended, self._decision(name))
         if name in self.record.unused:
             return UnitReport(name, self._document(name).unit.kind, Result.REMOVED, detail=NEVER_RAN)
-        return with_stopped_plan(self._not_started(name, why_unstarted), self.ledger)
+        return with_stopped_plan(self._unstarted_row(name, why_unstarted), self.ledger)
 
-    def _not_started(self, name: str, why_unstarted: str) -> UnitReport:
+    def _unstarted_row(self, name: str, why_unstarted: str) -> UnitReport:
         """Report a decided unit for which this run started no teardown."""
         status = self._decision(name).status
         verdict = _RESULTS_BY_STATUS.get(status, _unfinished_result(self._document(name)))
@@ -249,7 +244,7 @@ class Deletions(Struct, frozen=True, dict=True):
             return replace(report, exit=Exit.UNCERTAIN)
         return report
 
-    def _finished(self, ended: Ended, decision: TeardownDecision) -> UnitReport:
+    def _finished_row(self, ended: Ended, decision: TeardownDecision) -> UnitReport:
         """Report a teardown that this run started."""
         # The decision is UNCERTAIN only if the teardown is not safe to repeat. Otherwise the next run recovers it.
         needs_recovery = decision.status is TeardownStatus.UNCERTAIN
@@ -261,7 +256,7 @@ class Deletions(Struct, frozen=True, dict=True):
             report = replace(report, retryable=True, stop=replace(report.stop, lifted_by=GrantedOptions()))
         return report
 
-    def _imported(self, name: str) -> UnitReport:
+    def _dead_run_row(self, name: str) -> UnitReport:
         """Report a unit that a dead run changed. It has no desired document if that run removed it."""
         observed = self.observed_of(name)
         document = self.ledger.desired_of(name)
@@ -272,13 +267,12 @@ class Deletions(Struct, frozen=True, dict=True):
             report = replace(report, verdict=Result.REMOVED)  # `observed` may have a failure from before the removal
         return replace(report, run=self.run_of(name))
 
-    def _state(self, name: str, running: Mapping[str, str], leaving: Leaving | None) -> UnitReport:
-        """Return a decided unit's row in `nyl status`."""
+    def _status_row(self, name: str, running: Mapping[str, str], leaving: Leaving | None) -> UnitReport:
         decision = self._decision(name)
         document = self._document(name)
         has_just_left = name in self.settlement.moves
         if has_just_left and name not in running:
-            return self._newly_leaving(name, leaving)
+            return self._newly_leaving_row(name, leaving)
         observed = self.observed_of(name)
         condition_reason = observed.condition.reason if observed and observed.condition else ""
         wait_reason = observed.teardown.reason if observed and observed.teardown else ""
@@ -294,8 +288,7 @@ class Deletions(Struct, frozen=True, dict=True):
         report = self.recorded_report(name, verdict, detail)
         return replace(report, receipt=_receipt_status(observed), run=running.get(name) or report.run)
 
-    def _newly_leaving(self, name: str, leaving: Leaving | None) -> UnitReport:
-        """Report a unit that has left since the last run."""
+    def _newly_leaving_row(self, name: str, leaving: Leaving | None) -> UnitReport:
         torn_down = self.record.effects[name] is LeavingEffect.TEARDOWN
         effect = "it would be torn down" if torn_down else "its resources would be kept"
         why = leaving.why.phrase if leaving else "changed its kind"
@@ -312,7 +305,9 @@ class Deletions(Struct, frozen=True, dict=True):
         """Build a row with the unit's kind, most recent run and stop, and with a Command's `teardown` step."""
         document = self.record.documents.get(name)
         kind = document.unit.kind if document else self.kind_of(name)
-        report = UnitReport(name, kind, verdict, detail=detail, run=self.run_of(name), stop=self._stop(name, verdict))
+        report = UnitReport(
+            name, kind, verdict, detail=detail, run=self.run_of(name), stop=self._stop_of(name, verdict)
+        )
         never_ran = name in self.record.unused
         tears_down = self.record.effects.get(name) is LeavingEffect.TEARDOWN and not never_ran
         if document is None or not tears_down:
@@ -322,7 +317,7 @@ class Deletions(Struct, frozen=True, dict=True):
             return report
         return replace(report, teardown_command=command, teardown_commit=document.source_commit)
 
-    def _stop(self, name: str, verdict: Result | Action | UnitState) -> Stop | None:
+    def _stop_of(self, name: str, verdict: Result | Action | UnitState) -> Stop | None:
         """Return why a unit's deletion does not proceed: a hold, its decision, or its unfinished last attempt."""
         decision = self.record.decisions.get(name)
         observed = self.observed_of(name)

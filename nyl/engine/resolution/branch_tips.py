@@ -1,4 +1,10 @@
-"""Find the tip of the source commit's branch."""
+"""Find out whether a job's source commit is behind the tip of its branch.
+
+Suppose that the job of commit 1 starts after commit 2 was pushed to `main`. `newer_tip` returns commit 2, so that
+`engine/run/newer_tip.py` can stop the job if commit 2 reverts what it would deploy.
+
+`as_of` is a commit of nyl's state. A tip that was fetched before that commit was read is fetched again.
+"""
 
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
@@ -19,6 +25,7 @@ def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: Sta
     """
     environment = prepared.environment
     source = prepared.source
+    # The commit comes from --source, from a pull request, or from --worktree.
     is_explicit = source.override is not None or source.is_proposal or source.snapshot is not None
     is_pinned = environment.source.commit is not None or environment.source.promotion_path is not None
     # Someone chose this commit, so it is not the accident of a late job.
@@ -26,7 +33,7 @@ def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: Sta
         return None
     remote = SourceRemote(workspace)
     is_checkout = environment.source.revision is None
-    if not environment.allow_unprotected_source:
+    if not environment.allow_unprotected_source:  # search the protected branches that the environment may deploy
         tips = newer_tips(remote, environment, source.commit, latest_state_commit(snapshot))
         tip = next(iter(tips), None)
     elif is_checkout and ci_run(workspace.environ):

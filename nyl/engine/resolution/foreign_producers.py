@@ -5,8 +5,8 @@ may be outdated. Calling `ForeignProducers` with that address returns the receip
 
 1. `_present_environment_name` finds the name that `shared` has today.
 2. `_find_in_state` finds the name under which that environment's state stores `net`.
-3. If there is no such record, `_follow_move` looks in the environment that `net` was moved to. Failing that,
-   `_was_removed` distinguishes a removed unit from one that is not deployed yet.
+3. If there is no such record, `_follow_move` looks in the environment that `net` was moved to. Failing that, the
+   commit that `shared` deploys next (`_next_deployment`) shows whether `net` was removed or is not deployed yet.
 4. `_read_receipt` returns the record's receipt, if it may be read.
 
 An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed. Before a promotion,
@@ -128,8 +128,8 @@ class ForeignProducers(Struct, dict=True):
         Suppose that `net` was renamed to `lan`, and the consumer still reads `net`. Once the rename is deployed, the
         record of `lan` lists that former name. If no record matches, the `movedFrom` of the declared units is tried.
         """
-        name_via_records = recorded.find(address.unit, self._source)
-        stored_name = name_via_records or self._name_via_moved_from(recorded, address.unit)
+        name_in_records = recorded.find(address.unit, self._source)
+        stored_name = name_in_records or self._name_via_moved_from(recorded, address.unit)
         document = recorded.state.desired.get(stored_name)
         if document is None:
             moved = self._follow_move(recorded, address.unit)
@@ -137,15 +137,15 @@ class ForeignProducers(Struct, dict=True):
                 return moved
         # If this command has already deployed or planned the producer's environment, its `outcome` can make the
         # consumer wait. It may list a renamed producer under either name.
-        obstacle = outcome.obstacle(name_via_records or address.unit) or outcome.obstacle(stored_name)
+        obstacle = outcome.obstacle(name_in_records or address.unit) or outcome.obstacle(stored_name)
         if obstacle is not None:
             # Ignore the obstacle of a removed unit, which is its pending teardown. Its receipt may still be readable.
-            is_removed = document is not None and self._has_left(document)
+            is_removed = document is not None and self._has_left_for_good(document)
             if not is_removed:
                 return Unavailable(obstacle, is_selected=True)
         # The consumer of a removed unit must not be told to wait, because no receipt will come.
-        if document is None and self._was_removed(recorded, address.unit):
-            return _removed(address, environment)
+        if document is None and self._is_unrecorded_after_removal(recorded, address.unit):
+            return _no_longer_exists(address, environment)
         return self._read_receipt(recorded, address, stored_name)
 
     def _name_via_moved_from(self, recorded: RecordedNames, unit: str) -> str:
@@ -209,7 +209,7 @@ class ForeignProducers(Struct, dict=True):
             return producer
         return None
 
-    def _was_removed(self, recorded: RecordedNames, unit: str) -> bool:
+    def _is_unrecorded_after_removal(self, recorded: RecordedNames, unit: str) -> bool:
         """Return whether a producer has no record because it was removed, rather than because it is not added yet."""
         if recorded.state.environment_record is None:
             return False
@@ -255,7 +255,7 @@ class ForeignProducers(Struct, dict=True):
 
     def _with_fix_if_leaving(self, producer: Unavailable, address: UnitAddress, document: DesiredUnit) -> Unavailable:
         """Add a fix if the producer was removed or is to be torn down, because waiting for it does not help then."""
-        has_left = self._has_left(document)
+        has_left = self._has_left_for_good(document)
         if has_left or is_requested_or_started(document):
             fix = _fix_for_leaving_producer(address, document, has_left=has_left)
             return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
@@ -270,7 +270,7 @@ class ForeignProducers(Struct, dict=True):
                 return producer.with_retest_facts(as_checked(document, driver, workspace))
         return producer
 
-    def _has_left(self, document: DesiredUnit) -> bool:
+    def _has_left_for_good(self, document: DesiredUnit) -> bool:
         """Return whether a unit is being deleted or is retained, and the next deployment does not declare it again."""
         if document.lifecycle not in (LifecycleState.DELETING, LifecycleState.RETAINED):
             return False
@@ -307,8 +307,8 @@ class ForeignProducers(Struct, dict=True):
             return None
         next_commit = next_deployment.source.commit
         # Only a new execution can add the value to the receipt, and a removed or unchanged unit is not due for one.
-        may_run_again = not (self._has_left(document) or recorded.is_unchanged(document, next_commit))
-        if may_run_again:
+        stays_as_it_is = self._has_left_for_good(document) or recorded.is_unchanged(document, next_commit)
+        if not stays_as_it_is:
             return None
         provide_again = f"let {environment}/{document.unit.name} provide it again and run "
         fix = Sentence("deploy a commit that does not read it, or ", provide_again, command("reconcile", environment))
@@ -347,7 +347,7 @@ def _unreadable_state(environment: str, error: NylError) -> Unavailable:
     return Unavailable(f"the state of {environment} could not be read: {cause.message}", fix=fix)
 
 
-def _removed(address: UnitAddress, environment: str) -> Unavailable:
+def _no_longer_exists(address: UnitAddress, environment: str) -> Unavailable:
     renamed = f"if it was only renamed, add {address.unit} to the unit's `movedFrom` instead"
     fix = Clauses(_fix_for_removed_producer(address, UnitAddress(address.unit, environment)), renamed)
     return Unavailable(f"{address} no longer exists", fix=fix, is_lasting=True)

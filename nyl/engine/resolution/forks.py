@@ -13,7 +13,8 @@ changed that migration. Any other unit runs as the source commit declares it.
 | DIVERGED | Has its own *side* of the history since their merge base | A hotfix |
 | UNKNOWN | Cannot be compared, because the history is unavailable | After a force push |
 
-If they have diverged, only the changes on the source's side count as intended.
+If they have diverged, only the changes on the source's side count as intended. To find them, nyl compares a unit's
+*version*, its declaration and files in one commit, with that in the merge base.
 """
 
 from contextlib import suppress
@@ -70,7 +71,7 @@ class Forks:
         if fork.relation is Relation.UNKNOWN:
             return None
         if fork.relation is Relation.DIVERGED:
-            return not self._has_changed_or_caught_up(unit, recorded, fork.bases)
+            return not self._source_changed_or_caught_up(unit, recorded, fork.bases)
         return fork.relation is Relation.OLDER
 
     def is_diverged(self, recorded: str) -> bool:
@@ -83,7 +84,7 @@ class Forks:
         A hotfix keeps the units that it did not remove itself. A rollback keeps only those with `forwardOnly: true`.
         """
         fork = self._fork(recorded)
-        has_removed = partial(self._has_removed, document, fork.bases)
+        has_removed = partial(self._source_removed, document, fork.bases)
         return keeps_unit(fork.relation, has_removed, is_forward_only=is_forward_only)
 
     def removes(self, document: DesiredUnit, spared_since: str) -> bool:
@@ -93,14 +94,14 @@ class Forks:
         that commit, or if it has diverged and its own side removed the unit.
         """
         fork = self._fork(spared_since)
-        return removes_spared_unit(fork.relation, partial(self._has_removed, document, fork.bases))
+        return removes_spared_unit(fork.relation, partial(self._source_removed, document, fork.bases))
 
     def adds_again(self, former: FormerUnit) -> bool:
         """Return whether the source declares a released or moved unit because it added the unit again on purpose."""
         fork = self._fork(former.removed_at)
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
-        return self._adds_or_removes(former.unit, former.names, fork.bases)
+        return self._source_added_or_removed(former.unit, former.names, fork.bases)
 
     def rolls_back_removal(self, document: DesiredUnit, recorded: str) -> bool:
         """Return whether the source is an ancestor of a recorded commit that no longer declares a unit."""
@@ -149,16 +150,16 @@ class Forks:
     def _fetch_files(self, commit: str) -> None:
         SourceRemote(self._workspace).has_commit(commit)  # This fetches the commit if it is missing.
 
-    def _has_changed_or_caught_up(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
+    def _source_changed_or_caught_up(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side changed a unit, or already has the changes of the recorded side."""
         if not bases:  # There is no merge base to compare with, so the unit counts as changed.
             return True
         base_versions = [self._version_at(unit, base) for base in bases]
         if has_own_change(self._versions.version(unit, self._source_commit), base_versions):
             return True
-        return all(self._has_recorded_changes(unit, recorded, base) for base in bases)
+        return all(self._source_has_recorded_changes(unit, recorded, base) for base in bases)
 
-    def _has_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
+    def _source_has_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
         """Return whether the source has the recorded side's changes to a unit, as after a squash merge."""
         versions = self._versions
         # The recorded commit may be a worktree snapshot that only the state repository has.
@@ -194,11 +195,11 @@ class Forks:
             return unit
         return name_among(document, self._versions.units_at(commit)) or unit
 
-    def _has_removed(self, document: DesiredUnit, bases: tuple[str, ...]) -> bool:
+    def _source_removed(self, document: DesiredUnit, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side removed or disabled a unit. Without `bases`, search its whole history."""
-        return self._adds_or_removes(document.unit, (document.unit.name, *former_names(document)), bases)
+        return self._source_added_or_removed(document.unit, (document.unit.name, *former_names(document)), bases)
 
-    def _adds_or_removes(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
+    def _source_added_or_removed(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
         """Return whether the source's side added, removed or disabled a unit, under any of its `names`."""
         history = DeclarationHistory(self._workspace, self._environment)
         tip = self._tip_for_history or self._source_commit

@@ -72,17 +72,17 @@ def hotfix_loss_warnings(
 
 def _override_warning(prepared: PreparedEnvironment, override: str, units: list[str]) -> Diagnostic:
     name = prepared.name
-    hotfix = override[:12]
+    commit = override[:12]
     promotion_path = prepared.environment.source.promotion_path
     how_to_merge = "merge it"
     if promotion_path:
         how_to_merge = Sentence("merge it and run ", command("promote", path=promotion_path))
-    fix: str = Sentence("to keep that commit, ", how_to_merge, ", or run ", command("reconcile", name, source=hotfix))
-    if prepared.source.override is not None:
+    fix: str = Sentence("to keep that commit, ", how_to_merge, ", or run ", command("reconcile", name, source=commit))
+    if prepared.source.override is not None:  # this run has --source too
         fix = "to keep its changes, choose a commit that contains them"
     return Diagnostic(
         Code.SOURCE_OVERRIDE_ENDED,
-        f"{name} returns from commit {hotfix}, which was deployed with --source, to {prepared.source.commit[:12]}. "
+        f"{name} returns from commit {commit}, which was deployed with --source, to {prepared.source.commit[:12]}. "
         f"These units go back: {', '.join(units)}.",
         Sentence(fix, "; ignore this if you have squashed or cherry-picked it, which nyl cannot detect"),
         Severity.WARNING,

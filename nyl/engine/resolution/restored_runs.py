@@ -99,7 +99,7 @@ def _push_with_retries(
     """Push the saved results that the remote lacks, and return the state as it was last read."""
     access = store.access
     run = saved_ref.record.run
-    refusals = 0
+    consecutive_refusals = 0
     for _ in attempts(access.clock.sleep, _TRIES):
         updates = _prepare_push(store, saved_ref, snapshot, Committer(identity, access.clock.now()))
         if not updates:
@@ -119,8 +119,8 @@ def _push_with_retries(
             return snapshot
         # If a ref moved, the push only lost a race. Otherwise the remote refused it.
         has_ref_moved = snapshot.lease_commit != before_push.lease_commit or remote_ref != before_push.runs.get(run)
-        refusals = 0 if has_ref_moved else refusals + 1
-        access.check_refusals(refusals, result)
+        consecutive_refusals = 0 if has_ref_moved else consecutive_refusals + 1
+        access.check_refusals(consecutive_refusals, result)
     raise contended(access.refs, _TRIES)
 
 
@@ -135,29 +135,30 @@ def _prepare_push(
     remote_ref = snapshot.runs.get(run)
     # The run was already imported if its ref is gone, or is marked as recorded and only awaits its deletion.
     if remote_ref is None or run in recorded_runs(snapshot.lease, {run: remote_ref.commit}):
-        contents = _late_results(store, saved_ref, snapshot)
+        new_ref = _late_results(store, saved_ref, snapshot)
     else:
-        contents = _merged_with_remote(saved_ref, remote_ref)
-    if contents is None:
+        new_ref = _merged_with_remote(saved_ref, remote_ref)
+    if new_ref is None:
         return []
 
     parent = remote_ref.commit if remote_ref else None
-    files = RunLayout().files(Batch(checkpoints=contents.checkpoints, starting=contents.desired))
+    files = RunLayout().files(Batch(checkpoints=new_ref.checkpoints, starting=new_ref.desired))
     parents = (parent,) if parent else ()
     # With `from_nothing`, the commit contains only these files, and none of its parent's.
-    run_spec = replace(committer.run(contents.record, files, parents), from_nothing=True)
+    run_commit_spec = replace(committer.run(new_ref.record, files, parents), from_nothing=True)
     ref_name = store.refs.run(run)
     lease = snapshot.lease
     holds_lease = lease is not None and lease.run == run and lease.state is LeaseState.HELD
-    releases_lease = holds_lease and contents.record.state is RunState.FINISHED
+    releases_lease = holds_lease and new_ref.record.state is RunState.FINISHED
     if not releases_lease:
-        (run_commit,) = store.access.writer.write([run_spec])
+        (run_commit,) = store.access.writer.write([run_commit_spec])
         return [RefUpdate(ref_name, run_commit, parent)]
 
     assert lease is not None
     assert snapshot.lease_commit is not None
-    lease_spec = committer.lease(successor(lease, LeaseState.FINISHED), (snapshot.lease_commit,))
-    run_commit, lease_commit = store.access.writer.write([run_spec, lease_spec])
+    finished_lease = successor(lease, LeaseState.FINISHED)
+    lease_commit_spec = committer.lease(finished_lease, (snapshot.lease_commit,))
+    run_commit, lease_commit = store.access.writer.write([run_commit_spec, lease_commit_spec])
     return [RefUpdate(ref_name, run_commit, parent), RefUpdate(store.refs.lease, lease_commit, snapshot.lease_commit)]
 
 
@@ -170,7 +171,7 @@ def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot)
     """
     run = saved_ref.record.run
     read_commit = saved_ref.record.read_observed
-    saved_ref = with_stored_names({run: saved_ref}, snapshot)[run]
+    saved_ref = with_stored_names({run: saved_ref}, snapshot)[run]  # a unit may have been renamed since
     # Without the commit that the run read, any recorded result may have changed since.
     changed_units: Collection[str] = snapshot.observed.keys()
     if read_commit:

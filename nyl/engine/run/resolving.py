@@ -1,4 +1,12 @@
-"""Resolve an environment."""
+"""Resolve an environment: compare each unit with the recorded state, and decide whether it runs or leaves.
+
+Suppose that a commit edits `db`, whose output `app` reads, and removes `cache`. `resolve_environment` finds that `db`
+is ready, `app` is blocked and `cache` is leaving. The `Resolver` that it returns decides on the declared units, and
+`lifecycle` on the leaving ones. Both write to the ledger.
+
+Some execution keys include a *fingerprint*: the result of a unit's `fingerprint` command, or of rendering its
+manifests. `slots` are the checkouts in which such commands run.
+"""
 
 from collections.abc import Mapping
 from functools import partial
@@ -34,17 +42,6 @@ if TYPE_CHECKING:
 
 
 _WAITS_FOR_OPERATOR = (DecisionStatus.HELD, DecisionStatus.FAILED, DecisionStatus.UNCERTAIN)
-
-
-def read_rotations(
-    invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
-) -> "Rotations | None":
-    """Compare the SOPS file with the state. Return None for the other providers, whose rotations are invisible."""
-    if not invocation.workspace.config.secrets.uses_sops:
-        return None
-    from nyl.engine.execution.rotations import Rotations
-
-    return Rotations(invocation, prepared, snapshot)
 
 
 def resolve_environment(
@@ -93,7 +90,7 @@ def resolve_environment(
         commit=prepared.source.commit,
         is_older=forks.is_older,
         is_diverged=forks.is_diverged,
-        exclusions=_exclusions(prepared),
+        exclusions=_excluded_units(prepared),
         former_units=former_units,
         changes_record=partial(changes_record, prepared, ledger),
     )
@@ -111,15 +108,25 @@ def resolve_environment(
         rotated=rotations.redeployed_keys if rotations else None,
     )
 
-    # 4. Give the lifecycle three functions, which it calls later to find out whether a teardown must wait:
-    # * `_declared_producers` returns the producers of the units that are deployed as declared.
-    # * `declared_readers` returns the units that name a resource or the directory of a leaving unit.
-    # * `_excluding_commits` returns the commits in which to look for a Terragrunt exclusion.
-    # A survey is a dry run, because it has no `lifecycle.run`, the function that tears a unit down.
+    # 4. Give the lifecycle three functions, which it calls later to find out whether a teardown must wait. They find
+    # the units that depend on the leaving unit, those whose files name its directory or resources, and exclusions.
+    # `lifecycle.run` tears a unit down, and is None in a plan or a status.
     producers = partial(_declared_producers, prepared, resolver, is_dry_run=lifecycle.run is None)
     lifecycle.use_declarations(producers, partial(declared_readers, workspace, prepared))
-    lifecycle.obey_exclusions(workspace, prepared.environment, partial(_excluding_commits, workspace, prepared, ledger))
+    commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
+    lifecycle.obey_exclusions(workspace, prepared.environment, commits)
     return resolver
+
+
+def read_rotations(
+    invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
+) -> "Rotations | None":
+    """Compare the SOPS file with the state. Return None for the other providers, whose rotations are invisible."""
+    if not invocation.workspace.config.secrets.uses_sops:
+        return None
+    from nyl.engine.execution.rotations import Rotations
+
+    return Rotations(invocation, prepared, snapshot)
 
 
 def _check_and_mark_leaving(
@@ -140,7 +147,7 @@ def _check_and_mark_leaving(
     lifecycle.mark_leaving(ledger)
 
 
-def _excluding_commits(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
+def _commits_with_teardown_exclusions(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
     """Return the commits whose Terragrunt exclusions stop a teardown."""
     # A rollback removes the units that are newer than its commit. Only the checkout can show that they are excluded.
     if ledger.rolled_back and workspace.head is not None:
@@ -148,7 +155,7 @@ def _excluding_commits(workspace: Workspace, prepared: PreparedEnvironment, ledg
     return [prepared.source.commit]
 
 
-def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
+def _excluded_units(prepared: PreparedEnvironment) -> dict[str, str]:
     """Return the units that the source excludes from runs, as Terragrunt can, each with the responsible setting."""
     settings: dict[str, str] = {}
     for name, inputs in prepared.inputs.items():

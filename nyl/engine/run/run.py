@@ -1,7 +1,7 @@
 """Run one environment under its lease, for `nyl reconcile` and `nyl teardown`.
 
 Suppose that a commit changes `db` and removes `cache`. `Run.report` takes the lease, executes `db`, tears `cache` down,
-and returns the environment's section of the command's report. The run ends in one of three ways:
+and returns the environment's *section* of the command's report. The run ends in one of three ways:
 
 | Case | The results are | Method |
 | --- | --- | --- |

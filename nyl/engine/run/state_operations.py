@@ -28,7 +28,7 @@ from nyl.state.model import commit_message
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
 from nyl.state.store import StateStore
 
-if TYPE_CHECKING:  # `plan` uses this module to build a transition, but takes no lease
+if TYPE_CHECKING:  # so that `nyl plan`, which takes no lease, does not load the leasing code
     from nyl.state.leasing.session import Session
 
 

@@ -11,7 +11,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.prepare.sources import Source
-from nyl.engine.resolution.source_checks import _ROLLBACK_RULES, Follows, Rollback, _declares_recorded, has_pulled
+from nyl.engine.resolution.source_checks import _ROLLBACK_RULES, Follows, Rollback, _would_change_nothing, has_pulled
 from nyl.engine.rules.ledger import imported_record
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
 from nyl.units.commands.driver import CommandDriver
@@ -285,20 +285,20 @@ def with_record(**fields):
     },
 )
 def test_any_difference_from_the_state_counts_as_a_change(state):
-    assert _declares_recorded(prepared(Source(S), unit("db")), RECORDED)
-    assert not _declares_recorded(prepared(Source(S), unit("db")), state)
+    assert _would_change_nothing(prepared(Source(S), unit("db")), RECORDED)
+    assert not _would_change_nothing(prepared(Source(S), unit("db")), state)
 
 
 def test_a_driver_that_completes_its_inputs_counts_as_a_change():
     driver = CommandDriver()
     driver.complete = None
-    assert not _declares_recorded(prepared(Source(S), unit("db"), driver=driver), RECORDED)
+    assert not _would_change_nothing(prepared(Source(S), unit("db"), driver=driver), RECORDED)
 
 
 def test_a_commit_that_attestations_refer_to_counts_as_a_change():
     document = {"spec": {"attestations": ["qa"]}}
     declared = prepared(Source(S), unit("db"), declared=environment(document=document))
-    assert not _declares_recorded(declared, with_record(document=document))
+    assert not _would_change_nothing(declared, with_record(document=document))
 
 
 @table(
@@ -336,7 +336,7 @@ PROTECTED, ANY, REVISION = Follows.PROTECTED_CHECKOUT, Follows.ANY_CHECKOUT, Fol
 
 class Facts(Struct):
     is_older: bool | None = False
-    is_unpulled: bool = False
+    is_offline_without_deployed: bool = False
     may_be_override: bool = False
     is_on_branch: bool = True
     missing_tips: tuple[str, ...] = ("tip",)
@@ -353,11 +353,11 @@ class Facts(Struct):
         (PROTECTED, Facts(is_older=True), Rollback.OLDER),
         (PROTECTED, Facts(is_older=True, may_be_override=True), None),
         (PROTECTED, Facts(is_older=True, may_be_override=True, is_on_branch=False), Rollback.OLDER),
-        (PROTECTED, Facts(is_unpulled=True), Rollback.DIVERGED),
-        (PROTECTED, Facts(is_unpulled=True, may_be_override=True), None),
+        (PROTECTED, Facts(is_offline_without_deployed=True), Rollback.DIVERGED),
+        (PROTECTED, Facts(is_offline_without_deployed=True, may_be_override=True), None),
         (PROTECTED, Facts(lacks_deployed_commits=True), Rollback.DIVERGED),
         (ANY, Facts(is_older=True), None),
-        (ANY, Facts(is_unpulled=True), None),
+        (ANY, Facts(is_offline_without_deployed=True), None),
         (ANY, Facts(is_on_branch=False), None),
         (ANY, Facts(is_older=True, is_on_branch=False), Rollback.OLDER),
         (ANY, Facts(is_older=True, is_on_branch=False, is_detached_outside_ci=True, lacks_deployed_commits=True), None),
