@@ -4,17 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from nyl.action.inputs import (
-    PREFIX,
-    ActionInputs,
-    CommentMode,
-    Operation,
-    ReportFiles,
-    action_inputs,
-    command_line,
-    comment_key,
-    plan_approvals,
-)
+from nyl.action.command_lines import ReportFiles, command_line
+from nyl.action.input_parsing import PREFIX, action_inputs
+from nyl.action.inputs import ActionInputs, CommentMode, Operation, comment_key
+from nyl.action.plan_file import plan_approvals
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 

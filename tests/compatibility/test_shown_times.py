@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from nyl.report.markdown.plan_record import read_shown
+from nyl.report.markdown.shown_changes import read_shown
 from tests.compatibility.snapshot import released_code
 from tests.support.actions import events
 from tests.support.servers.github_bodies import REPOSITORY, Pull

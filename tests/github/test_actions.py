@@ -12,7 +12,6 @@ from nyl.engine.model.results import Result
 from nyl.github.actions import (
     SHOWN,
     SUMMARY_LIMIT,
-    UnitGroups,
     add_to_summary,
     annotations,
     new_token,
@@ -20,6 +19,7 @@ from nyl.github.actions import (
     workflow_command,
     write_outputs,
 )
+from nyl.github.unit_groups import UnitGroups
 from tests.support.actions.commands import KNOWN, Command, Processed, parse, process
 from tests.support.actions.files import RunnerFiles, parse_values
 

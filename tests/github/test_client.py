@@ -15,7 +15,8 @@ from nyl.github.client import (
     token_of,
 )
 from nyl.github.comment_targets import CommentTarget
-from nyl.github.comments import CommentOutcome, commit_pull_requests, upsert
+from nyl.github.comments import CommentOutcome, upsert
+from nyl.github.pull_requests import commit_pull_requests
 from tests.git.building import PatientClock
 from tests.support.servers import github_faults as faults
 from tests.support.servers.github_faults import Fault

@@ -3,8 +3,8 @@
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.engine.model.results import Report, ReportKind
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import comment_text
+from nyl.report.markdown.run_details import MarkdownContext
 
 
 def test_the_comment_lists_each_untracked_input_once_with_its_units() -> None:

@@ -9,8 +9,8 @@ from nyl.engine.model.policies import PolicyChanges, PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, ForecastBasis, Report, ReportKind, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.project.resources import Enforcement
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.runner_values import without_runner_values
 from nyl.report.summaries import plan_summary
 from nyl.report.terminal_layout import terminal_chunks

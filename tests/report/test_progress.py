@@ -9,7 +9,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.engine.model.events import Announcement, Event, Step, UnitEnded, UnitOutput, UnitStarted, WaveStarted
 from nyl.engine.model.results import Result
-from nyl.github.actions import UnitGroups
+from nyl.github.unit_groups import UnitGroups
 from nyl.report.live_progress import LiveProgress
 from nyl.report.plain_progress import PlainProgress, elapsed
 from nyl.report.progress import ProgressMode, SilentProgress, progress_view

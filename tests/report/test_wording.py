@@ -8,8 +8,8 @@ from nyl.cli.shared.output import Form, emit
 from nyl.core.sentences import Sentence
 from nyl.engine.model.results import Action, Finding, ForecastBasis, Report, ReportKind, Result
 from nyl.engine.model.stops import Cause, ProducerWait, Stop
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.operations import initialization_text, publication_text
 from nyl.report.promotions import records_text
 from nyl.report.reasons import reason_text

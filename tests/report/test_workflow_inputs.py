@@ -13,7 +13,7 @@ from nyl.engine.rules.pause_messages import APPROVE_JOB, RERUN_JOBS
 from nyl.engine.rules.pauses import SourcePosition
 from nyl.engine.run.pauses import PauseChange
 from nyl.project.resources import EnvironmentSource
-from nyl.report.markdown.budget import MarkdownContext
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.markdown.workflow_hints import for_workflows
 from nyl.state.model.documents import Pause, SourceOverride
 

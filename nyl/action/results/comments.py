@@ -14,7 +14,8 @@ has selected in the `nyl-operate` workflow, such as `rollback`.
 from collections.abc import Sequence
 
 from nyl.action.github_run import approve_workflow_url, markdown_context, open_workspace
-from nyl.action.inputs import ActionInputs, Operation, planned_section, planned_units, step_key
+from nyl.action.inputs import ActionInputs, Operation, step_key
+from nyl.action.plan_file import planned_section, planned_units
 from nyl.action.results.outcomes import StepReport, has_failed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity

@@ -147,7 +147,8 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
 
     A step that has deployed nothing then posts no comment, unless it must warn about other teams' environments.
     """
-    from nyl.action.stages.stage_facts import moved_branch_reason, other_later_pipelines, superseded_reason
+    from nyl.action.stages.newer_commits import moved_branch_reason, superseded_reason
+    from nyl.action.stages.stage_facts import other_later_pipelines
 
     reason = superseded_reason(inputs.operation, step.exit, step.report.diagnostics, process)
     # A new commit on the job's branch can also supersede a step that has no error. That applies to a plan, and to a

@@ -10,8 +10,8 @@ from nyl.core.system import Surroundings
 from nyl.github.actions import workflow_command
 from nyl.github.client import GitHub
 from nyl.github.comment_targets import CommentTarget, Nowhere, comment_target
-from nyl.github.comments import commit_pull_requests
 from nyl.github.context import PUSH, WORKFLOW_DISPATCH, ActionsContext
+from nyl.github.pull_requests import commit_pull_requests
 
 
 def step_targets(github: GitHub, context: ActionsContext, process: Surroundings) -> list[CommentTarget] | Nowhere:

@@ -380,7 +380,7 @@ def _forward_masks(view: View, environ: Mapping[str, str], progress: Progress) -
 
 def _unit_groups() -> Arrangement:
     """Return the layout that groups each unit's lines in a GitHub Actions log."""
-    from nyl.github.actions import UnitGroups
+    from nyl.github.unit_groups import UnitGroups
 
     return UnitGroups()
 

@@ -4,7 +4,8 @@ from contextlib import suppress
 import pytest
 import yaml
 
-from nyl.action.inputs import PREFIX, Operation, action_inputs
+from nyl.action.input_parsing import PREFIX, action_inputs
+from nyl.action.inputs import Operation
 from nyl.action.operations.forms import applies_plan, applying_inputs, check_form, operation_line, planning_inputs
 from nyl.core.diagnostics import NylError
 from tests.support.actions.runner import ACTION

@@ -7,7 +7,8 @@ from unittest.mock import MagicMock, Mock
 import pytest
 from msgspec import to_builtins
 
-from nyl.action.inputs import ActionInputs, Operation, ReportFiles
+from nyl.action.command_lines import ReportFiles
+from nyl.action.inputs import ActionInputs, Operation
 from nyl.action.operations import revisions, rollbacks
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError

@@ -4,7 +4,8 @@ import dataclasses
 
 import pytest
 
-from nyl.action.inputs import ActionInputs, Operation, ReportFiles
+from nyl.action.command_lines import ReportFiles
+from nyl.action.inputs import ActionInputs, Operation
 from nyl.action.results.waiting_repairs import tolerated_repairs
 from nyl.cli.action.publishing import publish
 from nyl.core.exits import Exit

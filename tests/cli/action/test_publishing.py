@@ -1,6 +1,7 @@
 import pytest
 
-from nyl.action.inputs import ActionInputs, CommentMode, Operation, ReportFiles
+from nyl.action.command_lines import ReportFiles
+from nyl.action.inputs import ActionInputs, CommentMode, Operation
 from nyl.action.results.outcomes import StepReport, StepResult, deciding_exit, step_exit, step_result
 from nyl.cli.action.posting import report_comment_failure, wants_comment
 from nyl.cli.action.publishing import publish

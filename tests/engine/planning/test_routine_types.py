@@ -8,8 +8,8 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.planning import routine_types
 from nyl.project.units import UnitAddress
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
 REPLACED = ResourceChange("aws_db.main", ResourceAction.REPLACE, routine=True)

@@ -7,7 +7,7 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
-from nyl.report.markdown.budget import MarkdownContext
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.markdown.workflow_hints import for_workflows
 from nyl.state.model.documents import InputRecord
 from tests.engine.builders import BREAKS, Estate, unit

@@ -29,8 +29,8 @@ from nyl.engine.model.results import (
 from nyl.engine.model.unit_graph import Edge, UnitGraph
 from nyl.engine.rules.approvals import MANUAL_APPROVAL
 from nyl.project.resources import Enforcement
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
+from nyl.report.markdown.run_details import MarkdownContext
 from tests.report.builders import NEW, PLAN_APPROVAL, REMOVED, leaver, section, unit, warning
 from tests.report.markdown.reports import DIGEST, SOURCE, five, plan_of
 from tests.support.faults.unusual_text import nasty_text

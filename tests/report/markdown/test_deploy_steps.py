@@ -4,8 +4,8 @@ import pytest
 
 from nyl.core.sentences import command
 from nyl.core.structs import replace
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.deploy_steps import result_steps
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.markdown.workflow_approvals import waiting_units
 from nyl.report.markdown.workflow_choice import workflow_for
 

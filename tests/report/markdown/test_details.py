@@ -3,8 +3,8 @@
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
+from nyl.report.markdown.run_details import MarkdownContext
 from tests.report.builders import warning
 from tests.report.trees import compared, updated
 from tests.support.gfm import without_a_click

@@ -5,8 +5,8 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.engine.model.results import Action, EnvironmentReport, ForecastBasis, Report, ReportKind, UnitReport
 from nyl.engine.model.stops import ProducerWait
 from nyl.engine.model.unit_graph import UnitGraph
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import comment_text
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.units.outcomes import ResourceAction, ResourceChange
 from tests.report.builders import section, unit, warning
 

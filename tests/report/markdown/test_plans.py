@@ -16,9 +16,9 @@ from nyl.engine.model.results import (
     ValueChange,
 )
 from nyl.project.units import UnitAddress
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
 from nyl.report.markdown.escape import plan_fence
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.notes import Medium, row_notes
 from nyl.units.outcomes import OutputLoss, ResourceAction, ResourceChange
 from tests.report.builders import section, unit

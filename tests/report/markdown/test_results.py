@@ -7,9 +7,9 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.engine.model.results import Finding, Result, UnitState
 from nyl.engine.model.stops import Cause, Stop
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
 from nyl.report.markdown.listings import reported_reason
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.units.outcomes import ResourceAction, ResourceChange
 from tests.report.builders import reconciled, unit
 

@@ -4,9 +4,9 @@ import pytest
 
 from nyl.core.manual import VARYING_PLANS
 from nyl.github.comments import BODY_LIMIT
-from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT
 from nyl.report.markdown.deploy_steps import result_steps
+from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.markdown.workflow_approvals import approval_steps, waiting_units
 
 

@@ -10,7 +10,7 @@ import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from nyl.action.inputs import PREFIX
+from nyl.action.input_parsing import PREFIX
 from tests.support.actions.runner import ACTION
 
 DOCUMENT: dict[str, Any] = yaml.safe_load((ACTION / "action.yml").read_text())

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from nyl.action.inputs import action_inputs
+from nyl.action.input_parsing import action_inputs
 from nyl.cli.action.drift import drift_findings
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError

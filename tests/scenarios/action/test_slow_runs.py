@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from nyl.action.stages.stage_facts import wait_for_runs
+from nyl.action.stages.newer_commits import wait_for_runs
 from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings

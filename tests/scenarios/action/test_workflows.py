@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from nyl.action.stages.stage_facts import wait_for_runs
+from nyl.action.stages.newer_commits import wait_for_runs
 from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings

@@ -1,0 +1,276 @@
+"""TODO"""
+
+from collections.abc import Callable, Mapping
+from enum import StrEnum
+from typing import TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from nyl.action.inputs import OPERATING, ActionInputs, CommentMode, CompareValues, OnPause, Operation
+from nyl.core.clock import parse_duration
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError, Problems
+from nyl.github.comments import LONGEST_KEY
+
+PREFIX = "NYL_ACTION_"
+_Value = TypeVar("_Value")
+_Default = TypeVar("_Default")
+_SELECTION_OPTIONS = ("--unit", "--environment", "--selector", "--group", "-e", "-l", "-g")
+
+
+class _Reader(Struct, frozen=True):
+    """Reads inputs, such as `plan-file` from NYL_ACTION_PLAN_FILE. An invalid value is added to `problems`."""
+
+    environ: Mapping[str, str]
+    problems: Problems
+
+    def verbatim(self, name: str) -> str:
+        return self.environ.get(PREFIX + name.upper().replace("-", "_"), "")
+
+    def text(self, name: str) -> str:
+        return self.verbatim(name).strip()
+
+    def words(self, name: str) -> tuple[str, ...]:
+        """Split an input at whitespace and commas."""
+        return tuple(dict.fromkeys(self.text(name).replace(",", " ").split()))
+
+    def lines(self, name: str) -> tuple[str, ...]:
+        return tuple(line.strip() for line in self.text(name).splitlines() if line.strip())
+
+    def flag(self, name: str, default: _Default) -> bool | _Default:
+        return self.value(name, lambda text: {"true": True, "false": False}[text.lower()], default, "true or false")
+
+    def value(self, name: str, parse: Callable[[str], _Value], default: _Default, expected: str) -> _Value | _Default:
+        text = self.text(name)
+        if not text:
+            return default
+        try:
+            return parse(text)
+        except (KeyError, ValueError):
+            self.problems.add(_invalid(f"The input {name} has the invalid value {text!r}.", f"set it to {expected}"))
+            return default
+
+
+_WITH_REASON = (Operation.RECONCILE, Operation.TEARDOWN, Operation.ATTEST, Operation.PROMOTE, Operation.OPERATE)
+
+
+def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
+    """Parse the inputs. Raises NYL-ACTION-INPUT with all invalid ones."""
+    reader = _Reader(environ, Problems())
+    inputs = ActionInputs(
+        operation=reader.value("command", Operation, Operation.PLAN, _choices(Operation)),
+        environments=reader.words("environment"),
+        selectors=tuple(reader.text("selector").split()),
+        groups=reader.words("group"),
+        arguments=reader.lines("args"),
+        working_directory=reader.text("working-directory") or ".",
+        comment=reader.value("comment", CommentMode, CommentMode.AUTO, _choices(CommentMode)),
+        comment_key=reader.text("comment-key"),
+        approve=tuple(reader.text("approve").split()),
+        allow_teardown=reader.flag("allow-teardown", False),
+        allow_teardown_of=reader.words("allow-teardown-of"),
+        summary=reader.flag("summary", True),
+        fail_on_waiting=reader.flag("fail-on-waiting", None),
+        token=reader.text("github-token"),
+        preview=reader.flag("preview", True),
+        preview_label=reader.text("preview-label"),
+        compare=reader.flag("compare", False),
+        plan_file=reader.text("plan-file"),
+        approve_plan=reader.flag("approve-plan", False),
+        stages=reader.lines("stages"),
+        fail_on_unplanned=reader.flag("fail-on-unplanned", False),
+        plan_only=reader.flag("plan-only", False),
+        path=reader.text("path"),
+        revision=reader.text("revision"),
+        reason=reader.text("reason"),
+        require_review=reader.flag("require-review", False),
+        approve_workflow=reader.text("approve-workflow"),
+        skip_superseded=reader.flag("skip-superseded", False),
+        wait_for_runs=reader.value("wait-for-runs", parse_duration, None, "a duration such as 30m"),
+        wait_if_newest=reader.value("wait-if-newest", parse_duration, None, "a duration such as 2h"),
+        cache_providers=reader.flag("cache-providers", False),
+        issue=reader.flag("issue", False),
+        release_branches=tuple(reader.text("release-branches").split()),
+        skip_environments=reader.words("skip-environments"),
+        require_environment=reader.text("require-environment"),
+        pipelines=reader.words("pipelines"),
+        omitted_pipelines=reader.text("omitted-pipelines"),
+        require_stages_for=reader.text("require-stages-for"),
+        plan_stages=reader.value("plan-stages", _stages, None, "the `stages` output of a validate step"),
+        run_stages=reader.value("run-stages", _stages, (), "the `stages` output of a validate step"),
+        operation_name=reader.text("operation-name"),
+        # Workflows that nyl generated up to 0.5.0 also copy the untrimmed value into `args`, so it is checked as is.
+        unit=reader.verbatim("unit"),
+        id=reader.text("id"),
+        from_environment=reader.text("from-environment"),
+        on_pause=reader.value("on-pause", OnPause, OnPause.WARN, _choices(OnPause)),
+        compare_values=reader.value("compare-values", CompareValues, CompareValues.ALWAYS, _choices(CompareValues)),
+    )
+    _check_supported(inputs, reader.problems)
+    _check_combinations(inputs, reader.problems)
+    if inputs.operation is Operation.PREVIEW:
+        _check_preview(inputs, reader.problems)
+    reader.problems.raise_any()
+    return inputs
+
+
+# Parsing and checking the inputs
+
+
+def _stages(text: str) -> tuple[tuple[str, ...], ...]:
+    """Parse a list of stages, such as `[["staging"], ["prod"]]`."""
+    try:
+        return msgspec.json.decode(text, type=tuple[tuple[str, ...], ...])
+    except msgspec.DecodeError as error:
+        raise ValueError(text) from error
+
+
+def _choices(choices: type[StrEnum]) -> str:
+    return f"one of {', '.join(choice.value for choice in choices)}"
+
+
+def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
+    """Reject the inputs of other commands instead of silently ignoring them."""
+    command = inputs.operation
+    # `command: plan` with the input `operation` plans that operation, so it takes the form's fields too.
+    form_commands = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
+    on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
+    # Each row has an input, a value that is truthy if the input is set, and the commands that support it.
+    for name, value, *supported in (
+        ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
+        ("allow-teardown-of", inputs.allow_teardown_of, Operation.RECONCILE),
+        ("plan-file", inputs.plan_file, Operation.RECONCILE, Operation.OPERATE),
+        # `_check_plan_file` reports `approve-plan` without a plan file.
+        ("approve-plan", inputs.approve_plan and inputs.plan_file, Operation.RECONCILE),
+        ("fail-on-unplanned", inputs.fail_on_unplanned, Operation.PLAN),
+        ("plan-only", inputs.plan_only, Operation.PLAN),
+        ("compare", inputs.compare, Operation.PLAN),
+        ("plan-stages", inputs.plan_stages, Operation.PLAN),
+        ("run-stages", inputs.run_stages, Operation.PLAN, Operation.RECONCILE, Operation.WAIT),
+        ("stages", inputs.stages, Operation.VALIDATE),
+        ("release-branches", inputs.release_branches, Operation.VALIDATE, Operation.SELECT_PIPELINES),
+        ("skip-environments", inputs.skip_environments, Operation.VALIDATE, Operation.SELECT_PIPELINES),
+        ("require-environment", inputs.require_environment, Operation.VALIDATE, Operation.SELECT_PIPELINES),
+        ("pipelines", inputs.pipelines, Operation.SELECT_PIPELINES),
+        ("omitted-pipelines", inputs.omitted_pipelines, Operation.RECONCILE),
+        ("require-stages-for", inputs.require_stages_for, Operation.WAIT),
+        ("approve", inputs.approve, Operation.RECONCILE, Operation.TEARDOWN),
+        ("require-review", inputs.require_review, Operation.RECONCILE),
+        ("compare-values", inputs.compare_values is CompareValues.IF_REVIEWED, Operation.RECONCILE, Operation.OPERATE),
+        ("approve-workflow", inputs.approve_workflow, Operation.PLAN, Operation.RECONCILE),
+        ("skip-superseded", inputs.skip_superseded, Operation.PLAN, Operation.RECONCILE),
+        ("wait-for-runs", inputs.wait_for_runs, Operation.PLAN, Operation.WAIT),
+        ("wait-if-newest", inputs.wait_if_newest, Operation.WAIT),
+        ("issue", inputs.issue, Operation.VERIFY),
+        ("path", inputs.path, Operation.PROMOTE),
+        ("revision", inputs.revision, Operation.ATTEST, Operation.PROMOTE, *form_commands),
+        ("reason", inputs.reason, *_WITH_REASON),
+        ("operation", inputs.operation_name, *form_commands),
+        ("unit", inputs.unit, *form_commands),
+        ("id", inputs.id, *form_commands),
+        ("from-environment", inputs.from_environment, *form_commands),
+        ("on-pause", on_pause, Operation.RECONCILE, Operation.WAIT, *form_commands),
+    ):
+        if value and command not in supported:
+            problems.add(_misplaced(name, command, " and ".join(supported)))
+
+
+def _check_combinations(inputs: ActionInputs, problems: Problems) -> None:
+    _check_plan_file(inputs, problems)
+    _check_required(inputs, problems)
+    _check_plan_stages(inputs, problems)
+    _check_selection(inputs, problems)
+    _check_single_environment(inputs, problems)
+    _check_issue(inputs, problems)
+    if len(inputs.comment_key) > LONGEST_KEY:
+        message = f"The input comment-key has {len(inputs.comment_key)} characters; the maximum is {LONGEST_KEY}."
+        problems.add(_invalid(message, "use a shorter key that is unique within the pull request"))
+
+
+def _check_required(inputs: ActionInputs, problems: Problems) -> None:
+    command = inputs.operation
+    if command is Operation.WAIT and not inputs.wait_for_runs:
+        problems.add(_invalid("The command wait requires wait-for-runs.", "set `wait-for-runs: 30m`"))
+    ignores_reviews = command is Operation.RECONCILE and not inputs.require_review
+    if ignores_reviews and inputs.compare_values is CompareValues.IF_REVIEWED:
+        message = "The input `compare-values: if-reviewed` requires require-review."
+        problems.add(_invalid(message, "set `require-review: true`, or remove `compare-values`"))
+
+
+def _check_selection(inputs: ActionInputs, problems: Problems) -> None:
+    command = inputs.operation
+    has_selector_or_group = inputs.selectors or inputs.groups
+    if command is Operation.SELECT_PIPELINES and (inputs.environments or has_selector_or_group or inputs.arguments):
+        fix = "remove `environment`, `selector`, `group` and `args`"
+        problems.add(_invalid("The command select-pipelines considers the whole project.", fix))
+    if command is Operation.PROMOTE and (not inputs.path or inputs.environments or has_selector_or_group):
+        problems.add(
+            _invalid(
+                "The command promote takes a path, which determines the environments.",
+                "set the `path` input to a PromotionPath's name, and remove `environment`, `selector` and `group`",
+            )
+        )
+
+
+def _check_single_environment(inputs: ActionInputs, problems: Problems) -> None:
+    if len(inputs.environments) == 1 and not (inputs.selectors or inputs.groups):
+        return
+    command = inputs.operation
+    for subject, applies in (
+        (f"The command {command.value}", command in (Operation.TEARDOWN, Operation.ATTEST, Operation.OPERATE)),
+        ("The plan of an operation", command is Operation.PLAN and inputs.operation_name),
+        ("The input require-review", inputs.require_review),
+        ("The input wait-for-runs", inputs.wait_for_runs),
+        ("The input issue", inputs.issue),
+        ("The input run-stages", inputs.run_stages),
+        ("The input on-pause", inputs.on_pause is not OnPause.WARN),
+    ):
+        if applies:
+            fix = "set the `environment` input to one name, and remove `selector` and `group`"
+            problems.add(_invalid(f"{subject} takes exactly one environment.", fix))
+
+
+def _check_issue(inputs: ActionInputs, problems: Problems) -> None:
+    selection_options = [argument for argument in inputs.arguments if argument.startswith(_SELECTION_OPTIONS)]
+    if inputs.issue and selection_options:
+        # A clean result for some of the units would close the issue about the others.
+        message = f"The input issue reports on one whole environment, but args contains {selection_options[0]!r}."
+        problems.add(_invalid(message, "remove that option from `args`, or remove `issue`"))
+
+
+def _check_plan_file(inputs: ActionInputs, problems: Problems) -> None:
+    if inputs.plan_file:
+        return
+    fix = "set `plan-file` to a plan step's report"
+    if inputs.approve_plan:
+        problems.add(_invalid("The input approve-plan requires plan-file.", fix))
+    if inputs.on_pause is OnPause.RESUME:
+        problems.add(_invalid("The input `on-pause: resume` requires plan-file.", fix))
+
+
+def _check_preview(inputs: ActionInputs, problems: Problems) -> None:
+    if inputs.environments or inputs.selectors or inputs.groups:
+        fix = "remove `environment`, `selector` and `group`"
+        problems.add(_invalid("The command preview selects the pull request's preview.", fix))
+    if inputs.cache_providers:
+        message = "The command preview runs unreviewed code, so it cannot use cache-providers."
+        problems.add(_invalid(message, "remove the input"))
+
+
+def _check_plan_stages(inputs: ActionInputs, problems: Problems) -> None:
+    others = (inputs.selectors, inputs.groups, inputs.arguments, inputs.wait_for_runs, inputs.skip_superseded)
+    if inputs.plan_stages and any(others):
+        fix = "remove `selector`, `group`, `args`, `wait-for-runs` and `skip-superseded`"
+        problems.add(_invalid("The input plan-stages plans whole environments and does not wait.", fix))
+
+
+def _misplaced(name: str, command: Operation, supported: str) -> NylError:
+    return _invalid(
+        f"The input {name} is not supported by the command {command.value}.",
+        f"remove the input; it applies only to {supported}",
+    )
+
+
+def _invalid(message: str, fix: str) -> NylError:
+    return NylError(Code.ACTION_INPUT, message, fix)

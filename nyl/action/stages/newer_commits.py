@@ -1,0 +1,208 @@
+"""TODO"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import timedelta
+
+from nyl.action.github_run import open_workspace
+from nyl.action.inputs import ActionInputs, Operation
+from nyl.core.clock import format_duration
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.exits import Exit
+from nyl.core.sentences import REASON, Sentence, command
+from nyl.core.streams import write_out
+from nyl.core.system import Surroundings
+from nyl.core.text import enumerated
+from nyl.engine.prepare.environment_lookup import state_of
+from nyl.engine.prepare.remotes import SourceRemote, own_remote
+from nyl.engine.prepare.workspace import Workspace
+from nyl.github.context import ActionsContext
+from nyl.project.resources import Environment
+from nyl.report.terminal import one_line
+from nyl.state.model.lease import LeaseAvailability, assess_lease
+from nyl.state.storage.errors import NotInitialized
+
+_BRANCHES = "refs/heads/"
+_FIRST_PAUSE_SECONDS = 0.5
+_LONGEST_PAUSE_SECONDS = 15.0
+
+
+def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
+    """Raise NYL-ACTION-INPUT if an environment follows the job's branch, but no longer does on the default branch.
+
+    For example, `release` still declares `prod` with `revision: release`, while `main` has given it another source.
+    """
+    context = ActionsContext.from_environ(process.environ)
+    if context is None or not context.default_branch or context.ref == _BRANCHES + context.default_branch:
+        return
+    following = _environments_following_branch(inputs, context, process)
+    if not following:
+        return
+    workspace = open_workspace(process)
+    branch = context.ref.removeprefix(_BRANCHES)
+    for tip in SourceRemote(workspace).tips(_BRANCHES + context.default_branch).values():
+        for declared in workspace.environments_at(tip):
+            if declared.name in following and declared.source.followed_name != branch:
+                raise NylError(
+                    Code.ACTION_INPUT,
+                    f"Cannot deploy {declared.name} from {branch}: on {context.default_branch}, it has another source.",
+                    f"set the same `spec.source` on both branches, or remove the workflows from {branch}",
+                    environment=declared.name,
+                )
+
+
+def wait_for_runs(
+    environment: str, limit: timedelta, process: Surroundings, *, if_newest: timedelta | None = None
+) -> bool:
+    """Wait until no run holds the environment's lease. Return False if nothing shows that it ever had a state.
+
+    A run records its results when it ends, so a plan made before then may miss them and skip the deployment. Runs that
+    start after the wait find this job's commit on the branch, and stop if it undoes their work.
+
+    Raises state errors, and NYL-LEASE-HELD after `limit`. While the job's commit is the newest on its branch, the
+    longer limit `if_newest` applies instead, because this job also deploys the older commits.
+    """
+    store = state_of(open_workspace(process), environment)
+    clock = process.clock
+    started = clock.now()
+    longest_wait = if_newest or limit
+    pause = _FIRST_PAUSE_SECONDS
+    announced_run = ""
+    while True:
+        try:
+            snapshot = store.read()
+        except NylError as error:
+            if error.diagnostic.code is Code.STATE_MISSING:
+                return not isinstance(error, NotInitialized)  # the plan reports the missing state
+            raise
+        lease = assess_lease(snapshot.lease, snapshot.runs, clock.now())
+        if lease.status is not LeaseAvailability.HELD or lease.holder is None:
+            return True
+        run = one_line(f"run {lease.holder.run} ({lease.holder.operation}) by {lease.holder.runner}")
+        waited = clock.now() - started
+        if waited >= limit:
+            # The branch is read each time, because a newer commit can arrive during the longer wait.
+            has_newer_commit = if_newest is not None and _branch_moved(process)
+            if has_newer_commit or waited >= longest_wait:
+                message = (
+                    f"{environment} is busy: {run} is still in progress after a wait of {format_duration(waited)}."
+                )
+                fix = _fix_after_waiting(environment, lease.holder.run, has_newer_commit=has_newer_commit)
+                raise NylError(Code.LEASE_HELD, message, fix, environment=environment)
+        if run != announced_run:
+            write_out(f"Waiting for {run} in {environment}.\n")
+        clock.sleep(pause)
+        pause = min(2 * pause, _LONGEST_PAUSE_SECONDS)
+        announced_run = run
+
+
+def _fix_after_waiting(environment: str, run: str, *, has_newer_commit: bool) -> Sentence:
+    if has_newer_commit:
+        # The newer commit may start no workflow, as with `[skip ci]`, or fail in an earlier stage.
+        return Sentence(
+            "wait for the branch's newer commit, which includes this change; if that is not deployed, re-run this job"
+        )
+    return Sentence(
+        "re-run this job after that run has finished; if its runner is gone, first run ",
+        command("lease break", environment, run=run, reason=REASON),
+    )
+
+
+def superseded_reason(
+    operation: Operation, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
+) -> str | None:
+    """Return why the step's command left its work to a newer commit, or None if it did not or also failed."""
+    errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
+    is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
+    # A command can also be superseded only in part, and then exits as waiting. Such a plan is still applied, so that
+    # frequent merges cannot prevent deployments. Only a reconcile therefore counts.
+    may_be_superseded_in_part = exit is Exit.WAITING and operation is Operation.RECONCILE and not errors
+    if is_superseded:
+        causes = errors
+    elif may_be_superseded_in_part:
+        causes = [diagnostic for diagnostic in diagnostics if diagnostic.code is Code.SOURCE_SUPERSEDED]
+    else:
+        return None
+    # After a force push, this job's commit can be the tip although a newer one is deployed. No newer run follows then.
+    return causes[0].message if causes and _branch_moved(process) else None
+
+
+def moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str | None:
+    """Like `read_moved_branch_reason`, but return None if the branch cannot be read. For steps that deploy nothing."""
+    with suppress(NylError):
+        return read_moved_branch_reason(inputs, process)
+    return None
+
+
+def read_moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str | None:
+    """Return why a newer commit on the job's branch stops it from deploying an environment with `source.revision`.
+
+    Raises NylError if the project or the branch cannot be read.
+    """
+    context = ActionsContext.from_environ(process.environ)
+    if context is None:
+        return None
+    branch = context.ref.removeprefix(_BRANCHES)
+    # These would run from the branch's new tip, which has not passed the earlier stages of this workflow run.
+    following = _environments_following_branch(inputs, context, process)
+    if following and _has_other_tip(context, process):
+        return f"{enumerated(following)} would run from the tip of {branch}."
+    # Suppose that this commit selects the tag `v2`, and the tip reverts that. The revert's workflow run finds `v1`
+    # deployed and starts no job, so it would not undo this job's deployment of `v2`.
+    if changed := _environments_with_new_source(inputs, context, process):
+        return f"{branch} has changed `spec.source` of {enumerated(changed)}."
+    return None
+
+
+def _environments_following_branch(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
+    """Return the step's environments whose `source.revision` is the job's branch."""
+    try:
+        environments = open_workspace(process).worktree.environments
+    except NylError:
+        return []  # the command reports it
+    branch = context.ref.removeprefix(_BRANCHES)
+    return [
+        name
+        for name, each in environments.items()
+        if name in inputs.environments and each.source.followed_name == branch
+    ]
+
+
+def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
+    """Return the step's environments that set `source.revision`, and have another `source` at the branch's tip."""
+    workspace = open_workspace(process)
+    sources = {name: each.source for name, each in workspace.worktree.declared.items() if name in inputs.environments}
+    # The engine itself checks an environment that sets `source.commit`.
+    revision_sources = {name: source for name, source in sources.items() if source.revision and not source.commit}
+    if not revision_sources or not context.ref.startswith(_BRANCHES):
+        return []
+    try:
+        tips = SourceRemote(workspace).tips(context.ref).values()
+    except NylError:
+        if all(_deploys_without_remote(workspace, workspace.worktree.declared[name]) for name in revision_sources):
+            return []  # The job may never have credentials for the project's repository.
+        raise
+    at_new_tip = (each for tip in tips if tip != context.sha for each in workspace.environments_at(tip))
+    return [each.name for each in at_new_tip if each.name in revision_sources and each.source != sources[each.name]]
+
+
+def _deploys_without_remote(workspace: Workspace, environment: Environment) -> bool:
+    """Return whether a reconcile needs the project's remote for neither its commit, `protectedRefs` nor its state."""
+    revision = environment.source.revision
+    is_local_commit_id = revision is not None and workspace.objects.resolve(revision) == revision
+    return is_local_commit_id and environment.allow_unprotected_source and environment.state.repository is not None
+
+
+def _branch_moved(process: Surroundings) -> bool:
+    """Like `_has_other_tip`, but return False if the branch cannot be read."""
+    with suppress(NylError):
+        if context := ActionsContext.from_environ(process.environ):
+            return _has_other_tip(context, process)
+    return False
+
+
+def _has_other_tip(context: ActionsContext, process: Surroundings) -> bool:
+    """Return whether the job's branch exists, and its tip differs from the job's commit. Raises NylError."""
+    tips = own_remote(open_workspace(process)).list(context.ref)
+    return context.ref in tips and tips[context.ref] != context.sha

@@ -1,0 +1,107 @@
+"""TODO"""
+
+import shlex
+from collections.abc import Mapping, Sequence
+from itertools import chain
+
+from nyl.core.codes import Code
+from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.report.markdown.budget import Block, Part, Rank, joined
+from nyl.report.markdown.details import source_arguments
+from nyl.report.markdown.escape import code, fence, table
+from nyl.report.markdown.listings import folded
+from nyl.report.markdown.run_details import MarkdownContext
+
+_COMMANDS = {ReportKind.PLAN: "plan", ReportKind.VERIFY: "verify", ReportKind.VALIDATE: "validate"}
+"""Other report kinds suggest `nyl status`."""
+
+
+def _origin_block(report: Report, context: MarkdownContext) -> Block | None:
+    """Return the source commits and trees, the pull request's head and base, and the commands to reproduce."""
+    sections = list(filter(_has_source_to_show, report.environments))
+    if not sections:
+        return None
+    summary = "Source and steps to reproduce" if report.kind in _COMMANDS else "Source and current status"
+    body = joined([_commits_text(sections, context), _reproduce_commands(report, sections, context)])
+    text = folded(summary, body)
+    return Block(Rank.ORIGIN, lambda: text, Part.ORIGIN, times=len(sections))
+
+
+def _has_source_to_show(section: EnvironmentReport) -> bool:
+    # `nyl status` would not find a removed preview.
+    is_removed = section.preview is not None and section.preview.removed
+    return bool(section.source) and not is_removed
+
+
+def _commits_text(sections: Sequence[EnvironmentReport], context: MarkdownContext) -> str:
+    pull_request = _without_empty({"Head": context.head, "Base": context.base})
+    commits = [_commits(section) for section in sections]
+    if len(sections) == 1:
+        return _bullet_list(commits[0] | pull_request)
+    columns = list(dict.fromkeys(chain.from_iterable(commits)))
+    rows = []
+    for section, known in zip(sections, commits, strict=True):
+        cells = [code(known.get(column, "")) for column in columns]
+        rows.append([code(section.environment), *cells])
+    return joined([table(["Environment", *columns], rows), _bullet_list(pull_request)])
+
+
+def _bullet_list(commits: Mapping[str, str]) -> str:
+    return "\n".join(f"- {label}: {code(commit)}" for label, commit in commits.items())
+
+
+def _commits(section: EnvironmentReport) -> dict[str, str]:
+    commits = {"Source commit": section.source, "Tree": section.tree, "Run": section.run}
+    if "desired" in section.written:
+        commits["Desired"] = section.desired
+    if "observed" in section.written:
+        commits["Observed"] = section.observed
+    return _without_empty(commits)
+
+
+def _without_empty(commits: Mapping[str, str | None]) -> dict[str, str]:
+    return {label: commit for label, commit in commits.items() if commit}
+
+
+def _reproduce_commands(report: Report, sections: Sequence[EnvironmentReport], context: MarkdownContext) -> str:
+    """Return a shell block that ends with a command such as `nyl plan -e dev`, after any checkout that it needs."""
+    options = [f"-e {shlex.quote(section.environment)}" for section in report.environments]
+    if _needs_preview(report):
+        options.append("--preview")
+    # The snapshot of a working tree cannot be fetched.
+    sources = {section.source for section in sections if section.worktree_source is None}
+
+    checkout = []
+    if report.kind is ReportKind.PLAN and context.head and context.base_branch:
+        # Merge again, because the job's merge commit may not exist on the remote.
+        head = shlex.quote(context.head)
+        base = shlex.quote(context.base_branch)
+        checkout = [f"git fetch origin {base} {head}", "git switch --detach FETCH_HEAD", f"git merge --no-edit {head}"]
+    elif arguments := source_arguments(sections):  # --promote or --source selects the commit without a checkout
+        options.append(shlex.join(arguments))
+    elif report.kind in (ReportKind.PLAN, ReportKind.VALIDATE) and len(sources) == 1:
+        commit = shlex.quote(str(sources.pop()))
+        checkout = [f"git fetch origin {commit}", f"git switch --detach {commit}"]
+    if branch := _planned_base(report, context):
+        options.append(f"--base {shlex.quote(branch)}")
+    command = " ".join(["nyl", _COMMANDS.get(report.kind, "status"), *options])
+    return fence("\n".join([*checkout, command]), "sh")
+
+
+def _planned_base(report: Report, context: MarkdownContext) -> str:
+    """Return the branch that a plan's commit would be merged into, or ''.
+
+    A suggested `nyl plan` passes it as --base. Otherwise nyl rejects the unmerged commit with NYL-SOURCE-UNREACHABLE.
+    """
+    if report.kind is ReportKind.PLAN and context.head and context.base_branch:
+        return context.base_branch
+    return report.base_option
+
+
+def _needs_preview(report: Report) -> bool:
+    """Return whether `nyl plan` needs --preview to show the same changes, or to run without state."""
+    if report.kind is not ReportKind.PLAN:
+        return False
+    has_provisional_plans = any(unit.forecast for section in report.environments for unit in section.units)
+    lacks_state = any(diagnostic.code is Code.STATE_MISSING for diagnostic in report.all_diagnostics)
+    return report.is_plan_only or has_provisional_plans or lacks_state

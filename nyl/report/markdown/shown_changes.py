@@ -1,0 +1,213 @@
+"""TODO"""
+
+import re
+from collections.abc import Iterable, Mapping
+
+from msgspec import Struct
+
+from nyl.core.canonical import digest
+from nyl.core.structs import replace
+from nyl.engine.model.results import EnvironmentReport, PendingDestructions, Report, UnitReport
+from nyl.engine.rules.comment_approvals import Change, PlanComment, changes_in
+from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.report.markdown.plan_record import read_record, with_record
+from nyl.report.markdown.records import decode_record, encode_record, last_line
+from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
+
+_SHOWN_LINE = re.compile(r"\n\n<!-- nyl:shown v1 ([\w+/=]+) -->(?=(?:\s*<!-- nyl:plan v1 [\w+/=]+ -->)?\s*\Z)")
+"""Only the end of a comment counts, because the plans above it contain arbitrary text."""
+Displayed = tuple[str, str, ShownUnit]
+"""An environment, a unit and the changes that one part of the comment, such as an alert, displays for it."""
+
+
+class Replacements(Struct, frozen=True, omit_defaults=True):
+    """Identifies the resources that a unit's replacements create. A merge does not approve ones with other values."""
+
+    inputs: str | None = None
+    """A hash of the inputs, usually the execution key.
+
+    If a provisional plan does not know the new values, it hashes only the unit's *own* inputs: its spec and files,
+    without the outputs of its producers.
+    """
+    targets: dict[str, str] = {}
+    """A digest of each new resource's values, by address."""
+
+    @classmethod
+    def of(cls, unit: UnitReport) -> "Replacements":
+        """Describe a planned unit.
+
+        A unit with a provisional plan has a `forecast`. Its `provisional_values` are the inputs that had to be assumed,
+        or are unknown, because a producer has not run yet.
+        """
+        targets = replacement_targets(unit.resources or (), unit.resource_values)
+        if unit.forecast is None:
+            return cls(unit.execution_key, targets)
+        knows_new_values = not unit.forecast.provisional_values and bool(unit.resource_values)
+        if not knows_new_values:
+            return cls(unit.inputs_digest, targets)
+        return cls(unit.forecast.execution_key, targets)
+
+
+class ShownEnvironment(Struct, frozen=True):
+    """An environment's part of the shown record."""
+
+    project: str | None
+    """Distinguishes the projects of one repository."""
+    units: dict[str, ShownUnit]
+    """The displayed changes that the pull request causes."""
+    replacements: dict[str, Replacements] = {}
+    pending: tuple[str, ...] = ()
+    """The units whose displayed changes are all pending. They are not in `units`."""
+    uncompared: tuple[str, ...] = ()
+    """The units that could not be compared with the base branch. They are not in `units` either."""
+    pending_destructions: dict[str, PendingDestructions] = {}
+    """The pending changes of the units that are only partly pending, and are therefore also in `units`.
+
+    These changes are stored apart, because in `units` earlier releases of nyl would count them as approved.
+    """
+    since: tuple[int, ...] = ()
+    """For each of `changes`, the Unix time since which the comment has shown it.
+
+    Repeating the addresses here would make a large plan's comment exceed GitHub's limit.
+    """
+
+    def displayed(self, unit: str) -> ShownUnit:
+        """Return a unit's own changes, followed by its pending ones."""
+        pending = self.pending_destructions.get(unit)
+        return self.units.get(unit, ShownUnit()) | ShownUnit(resources=pending.resources if pending else ())
+
+    def changes(self) -> list[tuple[str, Change]]:
+        """Return each unit and change. The order is part of the record's format, because `since` follows it."""
+        return [(unit, change) for unit in self.units for change in changes_in(self.displayed(unit))]
+
+    def first_shown(self, last_edit: int) -> dict[tuple[str, Change], int]:
+        """Return the time for each unit and change. Without `since`, as in nyl 0.12.0, it is `last_edit`."""
+        changes = self.changes()
+        if len(self.since) != len(changes):
+            return dict.fromkeys(changes, last_edit)
+        # `since` is from a runner's clock, which may be ahead of GitHub's.
+        return {change: min(time, last_edit) for change, time in zip(changes, self.since, strict=True)}
+
+    def comment_on(self, unit: str, number: int) -> PlanComment:
+        """Return one unit's part of the shown record of pull request `number`.
+
+        In the result, `on_base` marks an entirely pending unit, and `pending` has the changes of a partly pending one.
+        """
+        replacements = self.replacements.get(unit, Replacements())
+        return PlanComment(
+            number,
+            own=self.units.get(unit, ShownUnit()),
+            pending=self.pending_destructions.get(unit),
+            inputs=replacements.inputs,
+            targets=replacements.targets,
+            on_base=unit in self.pending,
+            is_uncompared=unit in self.uncompared,
+        )
+
+
+class ShownRecord(Struct, frozen=True):
+    """The changes displayed for a pull request's `head` commit."""
+
+    head: str
+    environments: dict[str, ShownEnvironment]
+
+
+def replacement_targets(changes: Iterable[ResourceChange], values: ResourceValues | None) -> dict[str, str]:
+    """Return a short digest of the values of each resource that is replaced."""
+    if not values:
+        return {}
+    replaced = (change.address for change in changes if change.action is ResourceAction.REPLACE)
+    return {address: digest(values[address])[-16:] for address in replaced if address in values}
+
+
+def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str:
+    """Return the line with the shown record, or '' if the comment displays no destructive change."""
+    sections = {section.environment: section for section in report.environments}
+    environments = {}
+    for name, units in _displayed_by_environment(displayed).items():
+        # If only a promotion deploys the environment, the merge approves no changes in it. That must remain so even if
+        # the environment is later set to follow the branch.
+        if not sections[name].awaits_promotion:
+            environments[name] = _shown_environment(sections[name], units)
+    if not environments:
+        return ""
+    return _record_line(ShownRecord(head, environments))
+
+
+def read_shown(comment: str) -> ShownRecord | None:
+    """Return a comment's shown record, or None if it is missing or corrupt."""
+    match = _SHOWN_LINE.search(comment.replace("\r\n", "\n"))
+    if match is None:
+        return None
+    return decode_record(match[1], ShownRecord)
+
+
+def with_first_shown(comment: str, now: int, limit: int, *, replaced: str = "", last_edit: int = 0) -> str:
+    """Add to the shown record since when each change has been shown, within `limit` bytes.
+
+    A change keeps its time from the `replaced` comment, whose last edit was at `last_edit`. A new change gets `now`.
+    """
+    record = read_shown(comment)
+    if record is None:
+        return comment
+    old_record = read_shown(replaced)
+    environments = {}
+    for name, plan in record.environments.items():
+        old_plan = old_record.environments.get(name) if old_record else None
+        known = old_plan.first_shown(last_edit) if old_plan and old_plan.project == plan.project else {}
+        environments[name] = replace(plan, since=tuple(known.get(change, now) for change in plan.changes()))
+    dated = _SHOWN_LINE.sub(_record_line(replace(record, environments=environments)), comment)
+    # The plan record may have filled the comment. It only informs reviewers, so it shrinks to make room.
+    if len(dated.encode()) > limit and (summary := read_record(dated)):
+        dated = with_record(dated.rstrip().removesuffix(last_line(dated)), summary, limit)
+    return dated if len(dated.encode()) <= limit else comment
+
+
+def without_shown(comment: str) -> str:
+    """Remove a comment's shown record."""
+    return _SHOWN_LINE.sub("", comment)
+
+
+def _record_line(record: ShownRecord) -> str:
+    return f"\n\n<!-- nyl:shown v1 {encode_record(record)} -->"
+
+
+def _shown_environment(section: EnvironmentReport, displayed: Mapping[str, ShownUnit]) -> ShownEnvironment:
+    """Separate the pull request's own changes from the pending ones.
+
+    `row.on_base` means that all of a unit's work is pending. If only a part is, `row.pending` has those destructions.
+    """
+    rows = [row for row in section.units if row.unit in displayed]
+    with_own_changes = [row for row in rows if not (row.on_base or row.is_uncompared)]
+    units = {row.unit: displayed[row.unit] for row in with_own_changes}
+    pending_destructions = {}
+    for row in with_own_changes:
+        if row.pending is None:
+            continue
+        shown = displayed[row.unit]
+        planned_on_base = set(row.pending.resources)
+        caused = tuple(change for change in shown.resources if change not in planned_on_base)
+        pending = tuple(change for change in shown.resources if change in planned_on_base)
+        units[row.unit] = replace(shown, resources=caused)
+        pending_destructions[row.unit] = replace(row.pending, resources=pending)
+    entirely_pending = tuple(row.unit for row in rows if row.on_base)
+    uncompared = tuple(row.unit for row in rows if row.is_uncompared)
+    return ShownEnvironment(
+        section.project,
+        units=units,
+        replacements={row.unit: Replacements.of(row) for row in with_own_changes},
+        pending=entirely_pending,
+        uncompared=uncompared,
+        pending_destructions=pending_destructions,
+    )
+
+
+def _displayed_by_environment(displayed: Iterable[Displayed]) -> dict[str, dict[str, ShownUnit]]:
+    """Combine the destructive changes that several blocks display, by environment and unit."""
+    merged: dict[str, dict[str, ShownUnit]] = {}
+    for environment, unit, shown in displayed:
+        if shown == ShownUnit():
+            continue
+        units = merged.setdefault(environment, {})
+        units[unit] = units.get(unit, ShownUnit()) | shown
+    return merged
