@@ -1,4 +1,7 @@
-"""TODO"""
+"""Build the nyl command that a step of the Action runs, and name the files to which it writes its report.
+
+For the inputs `command: plan` and `environment: dev`, `command_line` returns `plan --environment=dev ...`.
+"""
 
 import json
 from collections.abc import Iterable
@@ -8,7 +11,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.action.inputs import ActionInputs, Operation
-from nyl.action.plan_file import _read_without_plan_texts
+from nyl.action.plan_file import read_without_plan_texts
 from nyl.report.report_files import Target, TargetForm, section_file
 
 
@@ -44,7 +47,7 @@ class ReportFiles(Struct, frozen=True):
 
     def document(self) -> dict[str, Any] | None:
         """Read the JSON report, or return None if the command failed before writing it."""
-        return json.loads(_read_without_plan_texts(self.json)) if self.json.is_file() else None
+        return json.loads(read_without_plan_texts(self.json)) if self.json.is_file() else None
 
 
 def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -> tuple[str, ...]:

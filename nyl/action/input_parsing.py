@@ -1,4 +1,8 @@
-"""TODO"""
+"""Parse the Action's inputs, and reject invalid values and combinations.
+
+The input `plan-file` arrives in the variable NYL_ACTION_PLAN_FILE, so that no value is interpolated into a script.
+`action_inputs` reads each value with a `_Reader`, and then calls the `_check_*` functions. They share one `Problems`.
+"""
 
 from collections.abc import Callable, Mapping
 from enum import StrEnum
@@ -17,42 +21,6 @@ PREFIX = "NYL_ACTION_"
 _Value = TypeVar("_Value")
 _Default = TypeVar("_Default")
 _SELECTION_OPTIONS = ("--unit", "--environment", "--selector", "--group", "-e", "-l", "-g")
-
-
-class _Reader(Struct, frozen=True):
-    """Reads inputs, such as `plan-file` from NYL_ACTION_PLAN_FILE. An invalid value is added to `problems`."""
-
-    environ: Mapping[str, str]
-    problems: Problems
-
-    def verbatim(self, name: str) -> str:
-        return self.environ.get(PREFIX + name.upper().replace("-", "_"), "")
-
-    def text(self, name: str) -> str:
-        return self.verbatim(name).strip()
-
-    def words(self, name: str) -> tuple[str, ...]:
-        """Split an input at whitespace and commas."""
-        return tuple(dict.fromkeys(self.text(name).replace(",", " ").split()))
-
-    def lines(self, name: str) -> tuple[str, ...]:
-        return tuple(line.strip() for line in self.text(name).splitlines() if line.strip())
-
-    def flag(self, name: str, default: _Default) -> bool | _Default:
-        return self.value(name, lambda text: {"true": True, "false": False}[text.lower()], default, "true or false")
-
-    def value(self, name: str, parse: Callable[[str], _Value], default: _Default, expected: str) -> _Value | _Default:
-        text = self.text(name)
-        if not text:
-            return default
-        try:
-            return parse(text)
-        except (KeyError, ValueError):
-            self.problems.add(_invalid(f"The input {name} has the invalid value {text!r}.", f"set it to {expected}"))
-            return default
-
-
-_WITH_REASON = (Operation.RECONCILE, Operation.TEARDOWN, Operation.ATTEST, Operation.PROMOTE, Operation.OPERATE)
 
 
 def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
@@ -97,8 +65,8 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         pipelines=reader.words("pipelines"),
         omitted_pipelines=reader.text("omitted-pipelines"),
         require_stages_for=reader.text("require-stages-for"),
-        plan_stages=reader.value("plan-stages", _stages, None, "the `stages` output of a validate step"),
-        run_stages=reader.value("run-stages", _stages, (), "the `stages` output of a validate step"),
+        plan_stages=reader.value("plan-stages", _parse_stages, None, "the `stages` output of a validate step"),
+        run_stages=reader.value("run-stages", _parse_stages, (), "the `stages` output of a validate step"),
         operation_name=reader.text("operation-name"),
         # Workflows that nyl generated up to 0.5.0 also copy the untrimmed value into `args`, so it is checked as is.
         unit=reader.verbatim("unit"),
@@ -109,16 +77,53 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
     )
     _check_supported(inputs, reader.problems)
     _check_combinations(inputs, reader.problems)
-    if inputs.operation is Operation.PREVIEW:
-        _check_preview(inputs, reader.problems)
     reader.problems.raise_any()
     return inputs
 
 
-# Parsing and checking the inputs
+class _Reader(Struct, frozen=True):
+    """Reads inputs, such as `plan-file` from NYL_ACTION_PLAN_FILE. An invalid value is added to `problems`."""
+
+    environ: Mapping[str, str]
+    problems: Problems
+
+    def verbatim(self, name: str) -> str:
+        return self.environ.get(PREFIX + name.upper().replace("-", "_"), "")
+
+    def text(self, name: str) -> str:
+        return self.verbatim(name).strip()
+
+    def words(self, name: str) -> tuple[str, ...]:
+        """Split an input at whitespace and commas."""
+        return tuple(dict.fromkeys(self.text(name).replace(",", " ").split()))
+
+    def lines(self, name: str) -> tuple[str, ...]:
+        return tuple(line.strip() for line in self.text(name).splitlines() if line.strip())
+
+    def flag(self, name: str, default: _Default) -> bool | _Default:
+        return self.value(name, lambda text: {"true": True, "false": False}[text.lower()], default, "true or false")
+
+    def value(self, name: str, parse: Callable[[str], _Value], default: _Default, expected: str) -> _Value | _Default:
+        text = self.text(name)
+        if not text:
+            return default
+        try:
+            return parse(text)
+        except (KeyError, ValueError):
+            self.problems.add(_invalid(f"The input {name} has the invalid value {text!r}.", f"set it to {expected}"))
+            return default
 
 
-def _stages(text: str) -> tuple[tuple[str, ...], ...]:
+_COMMANDS_WITH_REASON = (
+    Operation.RECONCILE,
+    Operation.TEARDOWN,
+    Operation.ATTEST,
+    Operation.PROMOTE,
+    Operation.OPERATE,
+)
+
+
+def _parse_stages(text: str) -> tuple[tuple[str, ...], ...]:
     """Parse a list of stages, such as `[["staging"], ["prod"]]`."""
     try:
         return msgspec.json.decode(text, type=tuple[tuple[str, ...], ...])
@@ -133,7 +138,7 @@ def _choices(choices: type[StrEnum]) -> str:
 def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     """Reject the inputs of other commands instead of silently ignoring them."""
     command = inputs.operation
-    # `command: plan` with the input `operation` plans that operation, so it takes the form's fields too.
+    # These commands take the fields of the `nyl-operate` form. `plan` does so if it plans an operation from that form.
     form_commands = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
     on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
     # Each row has an input, a value that is truthy if the input is set, and the commands that support it.
@@ -165,7 +170,7 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
         ("issue", inputs.issue, Operation.VERIFY),
         ("path", inputs.path, Operation.PROMOTE),
         ("revision", inputs.revision, Operation.ATTEST, Operation.PROMOTE, *form_commands),
-        ("reason", inputs.reason, *_WITH_REASON),
+        ("reason", inputs.reason, *_COMMANDS_WITH_REASON),
         ("operation", inputs.operation_name, *form_commands),
         ("unit", inputs.unit, *form_commands),
         ("id", inputs.id, *form_commands),
@@ -186,6 +191,8 @@ def _check_combinations(inputs: ActionInputs, problems: Problems) -> None:
     if len(inputs.comment_key) > LONGEST_KEY:
         message = f"The input comment-key has {len(inputs.comment_key)} characters; the maximum is {LONGEST_KEY}."
         problems.add(_invalid(message, "use a shorter key that is unique within the pull request"))
+    if inputs.operation is Operation.PREVIEW:
+        _check_preview(inputs, problems)
 
 
 def _check_required(inputs: ActionInputs, problems: Problems) -> None:

@@ -1,19 +1,9 @@
-"""Read the Action's inputs and build the command line that they describe.
+"""Define a step's inputs, and the key of its comment. `input_parsing.py` reads and checks their values.
 
-For a step with `command: plan` and `environment: dev`, `action_inputs` parses and checks the inputs, and `command_line`
-returns `plan --environment=dev ...`. Inputs arrive in NYL_ACTION_* variables, so that none is interpolated into a
-script. After the types, the file has four parts:
+The inputs `command` and `operation` of nyl's GitHub Action are stored in `ActionInputs` like this:
 
-1. `action_inputs` and `command_line`.
-2. Functions that read the *plan file*, the JSON report of an earlier plan step, from `planned_units` on.
-3. `comment_key` and `step_key`, which identify the comment that a step posts or replaces.
-4. The `_check_*` functions, with which `action_inputs` rejects invalid combinations of inputs.
-
-Two inputs are easily confused:
-
-* `command`, such as `plan`, is stored in `ActionInputs.operation` and has the type `Operation`.
-* `operation`, such as `hold`, is stored in `ActionInputs.operation_name`. A person chooses it in the form that starts
-  the `nyl-operate` workflow, and the command `operate` runs it.
+    command: plan      operation=Operation.PLAN
+    operation: hold    operation_name="hold", as chosen in the form that starts the `nyl-operate` workflow
 """
 
 from collections.abc import Mapping
@@ -74,7 +64,7 @@ class OnPause(StrEnum):
 
 @dataclass(frozen=True)
 class ActionInputs:
-    """A step's parsed inputs. `action.yml` describes them, and `_check_supported` limits many to certain commands.
+    """A step's parsed inputs. `action.yml` describes them, and the commands to which each one applies.
 
     Most fields have their input's name, such as `plan_file` for `plan-file`. `action_inputs` shows the exceptions.
     """
@@ -95,13 +85,13 @@ class ActionInputs:
     token: str = field(default="", repr=False)
     allow_teardown_of: tuple[str, ...] = ()
     preview: bool = True
-    """Whether a plan includes provisional plans (--preview). It is unrelated to the command `preview`."""
+    """Whether a plan includes provisional plans, as with `nyl plan --preview`."""
     compare: bool = False
     """Whether to compare a plan with that of the merged pull request."""
     plan_file: str = ""
     approve_plan: bool = False
     stages: tuple[str, ...] = ()
-    """The deployment order for `validate`. Each line selects a *stage*: environments that can run in parallel."""
+    """The deployment order for `validate`. Each line selects the environments of one stage."""
     fail_on_unplanned: bool = False
     path: str = ""
     """The PromotionPath for `promote`."""
@@ -166,9 +156,6 @@ WRITING = (
 """Commands that may commit and therefore need an author."""
 OPERATING = (Operation.OPERATE, Operation.CHECK_OPERATION)
 """Commands whose inputs are the fields of the `nyl-operate` form."""
-
-
-# Identifying the step's comment
 
 
 def comment_key(inputs: ActionInputs) -> str:

@@ -1,4 +1,8 @@
-"""TODO"""
+"""Read the Action's input `plan-file`, the JSON report of an earlier plan step.
+
+Suppose that `dev/db` waits for an approval in that plan. `planned_units` returns its JSON as `{"dev": {"db": {...}}}`,
+and `plan_approvals` returns `dev/db=sha256:...`, with which the reconcile approves exactly that change.
+"""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -17,7 +21,7 @@ from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.plan_files import read_report_file
 
 _APPROVAL_SETTING_CAUSES = (Cause.APPROVAL, Cause.DESTRUCTIVE, Cause.DIGEST_REQUIRED)
-"""The stops that a unit's `approval` setting causes: `manual`, `when: destructive` and `requireDigest`."""
+"""Why a unit waits for its `approval` setting: `manual`, `when: destructive` and `requireDigest`."""
 
 
 class PlannedPause(Struct, frozen=True):
@@ -34,9 +38,6 @@ class PlannedSection(Struct, frozen=True):
     pause: PlannedPause | None = None
 
 
-# Reading the plan file
-
-
 def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dict[str, dict[str, Any]]:
     """Return the JSON of the plan file's units that have an action, by environment and name. Raises NYL-ACTION-INPUT.
 
@@ -44,7 +45,7 @@ def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dic
     """
     file = Path(inputs.plan_file)
     with reading_plan_file(inputs):
-        content = file.read_bytes() if with_plan_texts else _read_without_plan_texts(file)
+        content = file.read_bytes() if with_plan_texts else read_without_plan_texts(file)
         sections = json.loads(content)["environments"]
         return {
             environment: {name: unit for name, unit in section["units"].items() if unit["action"] != Action.NONE}
@@ -56,11 +57,12 @@ def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dic
 def planned_section(inputs: ActionInputs) -> PlannedSection:
     """Return the plan file's section for the step's only environment. Raises NYL-ACTION-INPUT."""
     with reading_plan_file(inputs):
-        sections = json.loads(_read_without_plan_texts(Path(inputs.plan_file)))["environments"]
+        sections = json.loads(read_without_plan_texts(Path(inputs.plan_file)))["environments"]
         return msgspec.convert(sections[inputs.environments[0]], PlannedSection)
 
 
-def _read_without_plan_texts(report_file: Path) -> bytes:
+def read_without_plan_texts(report_file: Path) -> bytes:
+    """Return a JSON report in which the plan texts, such as Terraform's output, are empty."""
     content, _file_digest = read_report_file(report_file)
     return content
 

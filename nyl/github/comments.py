@@ -7,8 +7,6 @@ They find it by its *marker*, a first line that GitHub does not display:
 
 Comments of accounts other than the token's are ignored, even if they have the marker. Without pagination, `upsert`
 sends at most five read requests and one write request.
-
-`is_open`, `current_pull_request` and `commit_pull_requests` read the pull requests themselves.
 """
 
 from collections.abc import Sequence
@@ -58,7 +56,7 @@ class Upserted(Struct, frozen=True):
     url: str | None = None
 
 
-class _Decision(Struct, frozen=True):
+class _PlannedWrite(Struct, frozen=True):
     outcome: CommentOutcome
     existing: "IssueComment | None" = None
 
@@ -137,7 +135,7 @@ def text_limit(key: str) -> int:
 
 
 class _Thread:
-    """The comments of one key on one pull request."""
+    """The comments of one key on one pull request. Call `decide` first, and then `update` or `create` as it says."""
 
     def __init__(self, github: GitHub, target: CommentTarget, key: str) -> None:
         self._github = github
@@ -151,14 +149,14 @@ class _Thread:
             raise _duplicates(self._target, self._key, marked)
         return marked[0] if marked else None
 
-    def decide(self, body: str) -> _Decision:
+    def decide(self, body: str) -> _PlannedWrite:
         existing = self.existing
         if existing is not None and same_text(existing.body, body):
-            return _Decision(CommentOutcome.UNCHANGED, existing)
+            return _PlannedWrite(CommentOutcome.UNCHANGED, existing)
         # Read the pull request's head last, to minimise the time between this check and the write.
         if self._target.head_sha is not None and self._head() != self._target.head_sha:
-            return _Decision(CommentOutcome.STALE, existing)
-        return _Decision(CommentOutcome.UPDATED if existing else CommentOutcome.CREATED, existing)
+            return _PlannedWrite(CommentOutcome.STALE, existing)
+        return _PlannedWrite(CommentOutcome.UPDATED if existing else CommentOutcome.CREATED, existing)
 
     def update(self, comment: "IssueComment", body: str) -> Upserted:
         self._github.ask(self._request("write the comment on", "write"), lambda: comment.edit(body))

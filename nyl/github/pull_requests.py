@@ -1,4 +1,4 @@
-"""TODO"""
+"""Read pull requests from GitHub's API. One may have been closed, or have a new head, since a run's event."""
 
 from typing import TYPE_CHECKING
 
@@ -44,13 +44,12 @@ def commit_pull_requests(github: GitHub, repository: str, sha: str) -> tuple[Pul
 
 
 def _from_api(pull: "ApiPullRequest") -> PullRequest:
-    # Despite its type, this is None if the fork was deleted.
-    head: object = pull.head.repo
+    head_repository: object = pull.head.repo  # None if the fork was deleted, which PyGithub's annotation omits
     return PullRequest(
         repository=pull.base.repo.full_name,
         number=pull.number,
         head_sha=pull.head.sha,
-        head_repository=pull.head.repo.full_name if head is not None else None,
+        head_repository=pull.head.repo.full_name if head_repository is not None else None,
         base_ref=pull.base.ref,
         base_sha=pull.base.sha,
         is_open=pull.state == "open",

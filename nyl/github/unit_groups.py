@@ -1,4 +1,14 @@
-"""TODO"""
+"""Arrange the output of concurrent units in the collapsible groups of a GitHub Actions log.
+
+Only one group can be open. If `dev/db` and `dev/web` run concurrently, the output of `dev/db` *streams*, so it is
+printed as it arrives, while that of `dev/web` is buffered:
+
+| Event | Effect |
+| --- | --- |
+| `dev/db` finishes a step, or the log is idle | `dev/web` streams instead, starting with its buffer |
+| `dev/web` finishes first | Its buffer is printed in a group of its own |
+| nyl prints a message | The group closes first. The unit's next output opens `dev/db (continued)` |
+"""
 
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
@@ -12,11 +22,7 @@ _MAX_BUFFER_BYTES = 1 << 20
 
 
 class UnitGroups:
-    """Arranges the output of concurrent units in collapsible log groups. Not thread-safe: the caller holds a lock.
-
-    Only one group can be open. If `dev/db` and `dev/web` run concurrently, the output of `dev/db` streams while that of
-    `dev/web` is buffered. When `dev/db` finishes a step or goes idle, `dev/web` streams instead. If `dev/web` finishes
-    first, its buffer is printed then. nyl's own messages appear immediately, outside groups.
+    """The groups of one log. Not thread-safe: the caller holds a lock.
 
     A unit's output is wrapped in `stop-commands` with a fresh token, so that it cannot issue workflow commands.
     Each method returns the lines to print. Call `arrange` for every event, and `end` last.
@@ -26,10 +32,10 @@ class UnitGroups:
         self._new_token = token
         self._open_token: str | None = None
         """The `stop-commands` token of the open group, or None if no group is open."""
-        self._streaming: str | None = None  # the unit whose output is printed as it arrives
-        self._begun: set[str] = set()
+        self._streaming_unit: str | None = None
+        self._units_with_group: set[str] = set()
         """Running units that have already had a group."""
-        self._buffers: dict[str, _Spool] = {}
+        self._buffers: dict[str, _Buffer] = {}
 
     def arrange(self, event: Event, rendered: Iterable[str]) -> Iterator[str]:
         """Return the lines to print now for an event. `rendered` is the event's text."""
@@ -60,58 +66,58 @@ class UnitGroups:
 
     def end(self) -> Iterator[str]:
         """Flush all buffers, close all groups and resume workflow commands."""
-        yield from self._close()
+        yield from self._close_group()
         for unit in list(self._buffers):
             yield from self._flush(unit)
 
     def _on_output(self, unit: str, lines: Iterable[str]) -> Iterator[str]:
-        if self._streaming is None:
-            self._streaming = unit
-        if unit != self._streaming:
-            self._buffers.setdefault(unit, _Spool()).add(lines)
+        if self._streaming_unit is None:
+            self._streaming_unit = unit
+        if unit != self._streaming_unit:
+            self._buffers.setdefault(unit, _Buffer()).add(lines)
             return
-        yield from self._open(unit)
+        yield from self._open_group(unit)
         yield from lines
 
     def _on_output_end(self, unit: str) -> Iterator[str]:
         """Handle the end of a step, such as planning. The unit prints no more output until its next step."""
-        if unit == self._streaming or unit in self._buffers:
+        if unit == self._streaming_unit or unit in self._buffers:
             yield from self._on_unit_end(unit, ())
 
     def _on_unit_end(self, unit: str, lines: Iterable[str]) -> Iterator[str]:
-        yield from self._close()
+        yield from self._close_group()
         yield from self._flush(unit)
         yield from lines
-        self._begun.discard(unit)
-        if unit == self._streaming:
+        self._units_with_group.discard(unit)
+        if unit == self._streaming_unit:
             yield from self._stream_next()
 
     def _outside(self, lines: Iterable[str]) -> Iterator[str]:
-        yield from self._close()
+        yield from self._close_group()
         yield from lines
 
     def _stream_next(self) -> Iterator[str]:
         """Start streaming the unit that has waited longest."""
-        self._streaming = next(iter(self._buffers), None)
-        if self._streaming is not None:
-            yield from self._open(self._streaming)
-            yield from self._buffers.pop(self._streaming).lines()
+        self._streaming_unit = next(iter(self._buffers), None)
+        if self._streaming_unit is not None:
+            yield from self._open_group(self._streaming_unit)
+            yield from self._buffers.pop(self._streaming_unit).lines()
 
     def _flush(self, unit: str) -> Iterator[str]:
         if unit in self._buffers:
-            yield from self._open(unit)
+            yield from self._open_group(unit)
             yield from self._buffers.pop(unit).lines()
-            yield from self._close()
+            yield from self._close_group()
 
-    def _open(self, unit: str) -> Iterator[str]:
+    def _open_group(self, unit: str) -> Iterator[str]:
         if self._open_token is None:
-            title = f"{unit} (continued)" if unit in self._begun else unit
-            self._begun.add(unit)
+            title = f"{unit} (continued)" if unit in self._units_with_group else unit
+            self._units_with_group.add(unit)
             self._open_token = self._new_token()
             yield workflow_command("group", title)
             yield stop_commands(self._open_token)
 
-    def _close(self) -> Iterator[str]:
+    def _close_group(self) -> Iterator[str]:
         if self._open_token is not None:
             token = self._open_token
             self._open_token = None
@@ -119,7 +125,7 @@ class UnitGroups:
             yield workflow_command("endgroup")
 
 
-class _Spool:
+class _Buffer:
     def __init__(self) -> None:
         self._file: IO[str] = tempfile.SpooledTemporaryFile(  # noqa: SIM115 -- closed when it is read
             _MAX_BUFFER_BYTES, "w+", encoding="utf-8", newline="\n"

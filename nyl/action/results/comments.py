@@ -7,8 +7,8 @@ Each `with_*` function returns a changed `StepReport`. Its `markdown` is the pul
 job summary, and its `report` has the command's diagnostics. A `document` is the command's whole JSON report, with a
 `section` for each environment. The *plan file* is the JSON report of an earlier plan step.
 
-`inputs.operation` is the step's nyl command, such as `plan`. `inputs.operation_name` is the *operation* that a person
-has selected in the `nyl-operate` workflow, such as `rollback`.
+A step runs a command, such as `plan` (`inputs.operation`). It may do so for an *operation* that a person has selected
+in the `nyl-operate` workflow, such as `rollback` (`inputs.operation_name`).
 """
 
 from collections.abc import Sequence

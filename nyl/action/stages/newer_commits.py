@@ -1,4 +1,14 @@
-"""TODO"""
+"""Keep the jobs of different commits from undoing each other's deployments.
+
+Suppose that commit B is merged while the job for commit A is still running. A job calls these in order:
+
+| Function | Case | Result |
+| --- | --- | --- |
+| `wait_for_runs` | A's reconcile holds the lease | B's job waits before it plans |
+| `check_branch` | The default branch gave the environment another source | The job fails |
+| `read_moved_branch_reason` | `source.revision` now selects B, or B changed it | A's job skips its reconcile |
+| `superseded_reason` | A's command stopped with NYL-SOURCE-SUPERSEDED | A's job leaves the deployment to B's |
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -23,39 +33,15 @@ from nyl.report.terminal import one_line
 from nyl.state.model.lease import LeaseAvailability, assess_lease
 from nyl.state.storage.errors import NotInitialized
 
-_BRANCHES = "refs/heads/"
-_FIRST_PAUSE_SECONDS = 0.5
-_LONGEST_PAUSE_SECONDS = 15.0
-
-
-def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
-    """Raise NYL-ACTION-INPUT if an environment follows the job's branch, but no longer does on the default branch.
-
-    For example, `release` still declares `prod` with `revision: release`, while `main` has given it another source.
-    """
-    context = ActionsContext.from_environ(process.environ)
-    if context is None or not context.default_branch or context.ref == _BRANCHES + context.default_branch:
-        return
-    following = _environments_following_branch(inputs, context, process)
-    if not following:
-        return
-    workspace = open_workspace(process)
-    branch = context.ref.removeprefix(_BRANCHES)
-    for tip in SourceRemote(workspace).tips(_BRANCHES + context.default_branch).values():
-        for declared in workspace.environments_at(tip):
-            if declared.name in following and declared.source.followed_name != branch:
-                raise NylError(
-                    Code.ACTION_INPUT,
-                    f"Cannot deploy {declared.name} from {branch}: on {context.default_branch}, it has another source.",
-                    f"set the same `spec.source` on both branches, or remove the workflows from {branch}",
-                    environment=declared.name,
-                )
+_BRANCH_PREFIX = "refs/heads/"
+_FIRST_POLL_SECONDS = 0.5
+_LONGEST_POLL_SECONDS = 15.0
 
 
 def wait_for_runs(
     environment: str, limit: timedelta, process: Surroundings, *, if_newest: timedelta | None = None
 ) -> bool:
-    """Wait until no run holds the environment's lease. Return False if nothing shows that it ever had a state.
+    """Wait until no run holds the environment's lease. Return whether it may have a state: False if it is new.
 
     A run records its results when it ends, so a plan made before then may miss them and skip the deployment. Runs that
     start after the wait find this job's commit on the branch, and stop if it undoes their work.
@@ -67,7 +53,7 @@ def wait_for_runs(
     clock = process.clock
     started = clock.now()
     longest_wait = if_newest or limit
-    pause = _FIRST_PAUSE_SECONDS
+    poll_seconds = _FIRST_POLL_SECONDS
     announced_run = ""
     while True:
         try:
@@ -83,7 +69,7 @@ def wait_for_runs(
         waited = clock.now() - started
         if waited >= limit:
             # The branch is read each time, because a newer commit can arrive during the longer wait.
-            has_newer_commit = if_newest is not None and _branch_moved(process)
+            has_newer_commit = if_newest is not None and _is_known_to_have_other_tip(process)
             if has_newer_commit or waited >= longest_wait:
                 message = (
                     f"{environment} is busy: {run} is still in progress after a wait of {format_duration(waited)}."
@@ -92,8 +78,8 @@ def wait_for_runs(
                 raise NylError(Code.LEASE_HELD, message, fix, environment=environment)
         if run != announced_run:
             write_out(f"Waiting for {run} in {environment}.\n")
-        clock.sleep(pause)
-        pause = min(2 * pause, _LONGEST_PAUSE_SECONDS)
+        clock.sleep(poll_seconds)
+        poll_seconds = min(2 * poll_seconds, _LONGEST_POLL_SECONDS)
         announced_run = run
 
 
@@ -109,23 +95,28 @@ def _fix_after_waiting(environment: str, run: str, *, has_newer_commit: bool) ->
     )
 
 
-def superseded_reason(
-    operation: Operation, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
-) -> str | None:
-    """Return why the step's command left its work to a newer commit, or None if it did not or also failed."""
-    errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
-    is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
-    # A command can also be superseded only in part, and then exits as waiting. Such a plan is still applied, so that
-    # frequent merges cannot prevent deployments. Only a reconcile therefore counts.
-    may_be_superseded_in_part = exit is Exit.WAITING and operation is Operation.RECONCILE and not errors
-    if is_superseded:
-        causes = errors
-    elif may_be_superseded_in_part:
-        causes = [diagnostic for diagnostic in diagnostics if diagnostic.code is Code.SOURCE_SUPERSEDED]
-    else:
-        return None
-    # After a force push, this job's commit can be the tip although a newer one is deployed. No newer run follows then.
-    return causes[0].message if causes and _branch_moved(process) else None
+def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
+    """Raise NYL-ACTION-INPUT if an environment follows the job's branch, but no longer does on the default branch.
+
+    For example, `release` still declares `prod` with `revision: release`, while `main` has given it another source.
+    """
+    context = ActionsContext.from_environ(process.environ)
+    if context is None or not context.default_branch or context.ref == _BRANCH_PREFIX + context.default_branch:
+        return
+    following = _environments_following_branch(inputs, context, process)
+    if not following:
+        return
+    workspace = open_workspace(process)
+    branch = context.ref.removeprefix(_BRANCH_PREFIX)
+    for tip in SourceRemote(workspace).tips(_BRANCH_PREFIX + context.default_branch).values():
+        for declared in workspace.environments_at(tip):
+            if declared.name in following and declared.source.followed_name != branch:
+                raise NylError(
+                    Code.ACTION_INPUT,
+                    f"Cannot deploy {declared.name} from {branch}: on {context.default_branch}, it has another source.",
+                    f"set the same `spec.source` on both branches, or remove the workflows from {branch}",
+                    environment=declared.name,
+                )
 
 
 def moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str | None:
@@ -143,7 +134,7 @@ def read_moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str
     context = ActionsContext.from_environ(process.environ)
     if context is None:
         return None
-    branch = context.ref.removeprefix(_BRANCHES)
+    branch = context.ref.removeprefix(_BRANCH_PREFIX)
     # These would run from the branch's new tip, which has not passed the earlier stages of this workflow run.
     following = _environments_following_branch(inputs, context, process)
     if following and _has_other_tip(context, process):
@@ -155,13 +146,32 @@ def read_moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str
     return None
 
 
+def superseded_reason(
+    operation: Operation, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
+) -> str | None:
+    """Return why the step's command left its work to a newer commit, or None if it did not or also failed."""
+    errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
+    is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
+    # If only some units are left to a newer commit, the command exits as waiting. That counts only for a reconcile. A
+    # plan must still be applied, or frequent merges could prevent every deployment.
+    may_be_superseded_in_part = exit is Exit.WAITING and operation is Operation.RECONCILE and not errors
+    if is_superseded:
+        causes = errors
+    elif may_be_superseded_in_part:
+        causes = [diagnostic for diagnostic in diagnostics if diagnostic.code is Code.SOURCE_SUPERSEDED]
+    else:
+        return None
+    # After a force push, this job's commit can be the tip although a newer one is deployed. No newer run follows then.
+    return causes[0].message if causes and _is_known_to_have_other_tip(process) else None
+
+
 def _environments_following_branch(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
     """Return the step's environments whose `source.revision` is the job's branch."""
     try:
         environments = open_workspace(process).worktree.environments
     except NylError:
         return []  # the command reports it
-    branch = context.ref.removeprefix(_BRANCHES)
+    branch = context.ref.removeprefix(_BRANCH_PREFIX)
     return [
         name
         for name, each in environments.items()
@@ -175,7 +185,7 @@ def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext,
     sources = {name: each.source for name, each in workspace.worktree.declared.items() if name in inputs.environments}
     # The engine itself checks an environment that sets `source.commit`.
     revision_sources = {name: source for name, source in sources.items() if source.revision and not source.commit}
-    if not revision_sources or not context.ref.startswith(_BRANCHES):
+    if not revision_sources or not context.ref.startswith(_BRANCH_PREFIX):
         return []
     try:
         tips = SourceRemote(workspace).tips(context.ref).values()
@@ -194,7 +204,7 @@ def _deploys_without_remote(workspace: Workspace, environment: Environment) -> b
     return is_local_commit_id and environment.allow_unprotected_source and environment.state.repository is not None
 
 
-def _branch_moved(process: Surroundings) -> bool:
+def _is_known_to_have_other_tip(process: Surroundings) -> bool:
     """Like `_has_other_tip`, but return False if the branch cannot be read."""
     with suppress(NylError):
         if context := ActionsContext.from_environ(process.environ):

@@ -1,4 +1,15 @@
-"""TODO"""
+"""Run a step of the Action that has a command, such as `command: plan` with `environment: dev`.
+
+`run_command_step` does the following. `inputs.operation` is the command, here `Operation.PLAN`.
+
+1. Wait for the environment's other runs, if the inputs request that.
+2. Check that the step may start, and complete its inputs, for example with approvals.
+3. Run `nyl plan --environment=dev` in this process. This *nested command* writes its report to temporary files.
+4. `publish` those files as the job summary, annotations, outputs and a comment.
+
+`process` is a snapshot of the environment variables, working directory and clock. The nested command takes a new
+snapshot, so this module passes settings to it through `os.environ`.
+"""
 
 import os
 from collections.abc import Mapping
@@ -24,13 +35,13 @@ from nyl.github.actions import workflow_command
 from nyl.github.context import ActionsContext, PullRequest
 from nyl.project.github_settings import GitHubSettings
 
-_COPIED_DIGESTS = "NYL_COPIED_DIGESTS"
+COPIED_DIGESTS = "NYL_COPIED_DIGESTS"
 """Lists the units whose approved digest was copied from a plan file. A digest that a person has entered also waives
 the unit's failed `approval` policies, but a copied digest does not."""
 
 
-def _run_action_command(inputs: ActionInputs, directory: Path, process: Surroundings) -> Exit:
-    """Take the four steps in the module's docstring."""
+def run_command_step(inputs: ActionInputs, directory: Path, process: Surroundings) -> Exit:
+    """Run the step's command, with its report files in `directory`, and return the step's exit code."""
     try:
         may_have_state = _wait_for_other_runs(inputs, process)
     except NylError as error:
@@ -39,7 +50,7 @@ def _run_action_command(inputs: ActionInputs, directory: Path, process: Surround
         if inputs.operation is Operation.PLAN and _pull_request(process.environ) is not None:
             raise
         return publish_failed_wait(inputs, error, process)
-    inputs = _check_and_complete(inputs, directory, process)
+    inputs = check_and_complete(inputs, directory, process)
     if inputs.plan_stages is not None:
         return _plan_stages(inputs, directory, process)
     if inputs.operation is Operation.SELECT_PIPELINES:
@@ -48,7 +59,7 @@ def _run_action_command(inputs: ActionInputs, directory: Path, process: Surround
         return Exit.OK
     files = ReportFiles.within(directory)
     exit_code = _run_and_publish(inputs, files, process, may_have_state=may_have_state)
-    return _final_exit_code(inputs, files, exit_code)
+    return final_exit_code(inputs, files, exit_code)
 
 
 def _wait_for_other_runs(inputs: ActionInputs, process: Surroundings) -> bool:
@@ -63,13 +74,13 @@ def _wait_for_other_runs(inputs: ActionInputs, process: Surroundings) -> bool:
     return wait_for_runs(inputs.environments[0], inputs.wait_for_runs, process, if_newest=inputs.wait_if_newest)
 
 
-def _check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundings) -> ActionInputs:
+def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundings) -> ActionInputs:
     """Check that the step may start, and return its inputs with the defaults, limits and approvals that they imply."""
     narrows_stages = inputs.skip_environments or inputs.require_environment
     if inputs.require_stages_for or inputs.skip_superseded or narrows_stages:
         _check_stages(inputs, process)
     if inputs.operation is Operation.VALIDATE and not (inputs.stages or inputs.arguments):
-        inputs = replace(inputs, stages=_github_settings(process).stages)
+        inputs = replace(inputs, stages=github_settings(process).stages)
     if inputs.operation in (Operation.PLAN, Operation.VERIFY):
         inputs = _tolerate_withheld_variables(inputs, process)
     if inputs.require_review:
@@ -83,18 +94,15 @@ def _check_and_complete(inputs: ActionInputs, directory: Path, process: Surround
 
         # Makes the reconcile stop at a pause, unless a person has approved a plan that showed it.
         inputs = with_pause_limit(inputs, process)
-    # Copy the plan file's digests to `inputs.approve`. This must follow `with_review`, which treats every digest there
-    # as a plan that a person has seen.
+    # Copy the plan file's digests to `inputs.approve` last. Otherwise, `with_review` would take them for digests that a
+    # person has entered after reading the plan.
     if inputs.approve_plan or (inputs.is_reviewed and inputs.plan_file):
         inputs = _approve_plan_file(inputs, process)
     return inputs
 
 
 def _check_stages(inputs: ActionInputs, process: Surroundings) -> None:
-    """Raise NYL-ACTION-INPUT if the step would deploy from the wrong branch or out of order.
-
-    A merge deploys *stages* of environments in turn, such as `dev` and then `prod`.
-    """
+    """Raise NYL-ACTION-INPUT if the step would deploy from the wrong branch or out of order."""
     from nyl.action.stages import newer_commits, stage_facts
 
     if unit := inputs.require_stages_for:  # `*` means all units
@@ -133,8 +141,9 @@ def _withheld_variables(inputs: ActionInputs, process: Surroundings) -> list[str
     unset = {name for name in passed_by_workflow if not environ.get(name)}
     if not unset:
         return []
-    settings = _github_settings(process)
-    # The workflow also lists the variables of other environments. "" selects only those that all environments share.
+    settings = github_settings(process)
+    # `unset` includes the variables of other environments, so keep those that nyl.toml lists for this step's.
+    # For the name "", `settings.passed` returns the variables that all environments share.
     environments = inputs.environments or [""]
     expected = {name for environment in environments for name in settings.passed(environment)}
     return sorted(unset & expected)
@@ -143,8 +152,8 @@ def _withheld_variables(inputs: ActionInputs, process: Surroundings) -> list[str
 def _approve_plan_file(inputs: ActionInputs, process: Surroundings) -> ActionInputs:
     approvals = plan_approvals(inputs)  # such as `dev/db=sha256:...`
     units = [approval.partition("=")[0] for approval in approvals]
-    already_listed = process.environ.get(_COPIED_DIGESTS, "")
-    os.environ[_COPIED_DIGESTS] = " ".join([already_listed, *units])  # noqa: TID251 -- for the nested command
+    already_listed = process.environ.get(COPIED_DIGESTS, "")
+    os.environ[COPIED_DIGESTS] = " ".join([already_listed, *units])  # noqa: TID251 -- for the nested command
     return replace(inputs, approve=inputs.approve + approvals)
 
 
@@ -153,25 +162,25 @@ def _run_and_publish(inputs: ActionInputs, files: ReportFiles, process: Surround
         from nyl.cli.action.previews import run_preview
 
         # `run_preview` completes the inputs with the subcommand of `nyl preview` to run.
-        return run_preview(inputs, files, lambda completed: _run_with_reports(completed, files, process), process)
+        return run_preview(inputs, files, lambda completed: run_with_reports(completed, files, process), process)
     try:
-        is_superseded = _is_superseded(inputs, process)
+        yields_to_newer_commit = _must_yield_to_newer_commit(inputs, process)
     except NylError as error:
         # Publish the error as the reconcile's report, so that the merged pull request gets a comment about it.
         report = Report(ReportKind.RECONCILE, diagnostics=error.diagnostics)
         exit_code = emit(report, Form.TEXT, files.targets, environ=process.environ)
         return publish(inputs, files, exit_code, process)
-    if is_superseded:
+    if yields_to_newer_commit:
         # Skip the reconcile. `publish` finds the newer commit too, and ends the step with a notice instead of an error.
         return publish(inputs, files, Exit.ERROR, process)
     if not may_have_state:
         skipped_exit_code = _skip_new_environment(inputs, files, process)
         if skipped_exit_code is not None:
             return publish(inputs, files, skipped_exit_code, process)
-    return publish(inputs, files, _run_with_reports(inputs, files, process), process)
+    return publish(inputs, files, run_with_reports(inputs, files, process), process)
 
 
-def _is_superseded(inputs: ActionInputs, process: Surroundings) -> bool:
+def _must_yield_to_newer_commit(inputs: ActionInputs, process: Surroundings) -> bool:
     """Return whether a reconcile must not start, because the job's branch has a newer commit.
 
     A plan always starts. `publish` checks it afterwards, when the planned commit can no longer change.
@@ -207,19 +216,21 @@ def _skip_new_environment(inputs: ActionInputs, files: ReportFiles, process: Sur
     return emit(report, Form.TEXT, files.targets, environ=process.environ)
 
 
-def _run_with_reports(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
+def run_with_reports(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
+    """Run the command that the inputs describe. It writes its report to `files`."""
     _export_token(inputs)
-    with _provider_cache(inputs, process):
-        return _run_nyl(command_line(inputs, files, _fallback_author(inputs, process)))
+    with provider_cache(inputs, process):
+        return run_nyl(command_line(inputs, files, _fallback_author(inputs, process)))
 
 
-def _run_nyl(arguments: tuple[str, ...]) -> Exit:
+def run_nyl(arguments: tuple[str, ...]) -> Exit:
+    """Run nyl in this process."""
     from nyl.cli.main import main
 
     return Exit(main(arguments))
 
 
-def _final_exit_code(inputs: ActionInputs, files: ReportFiles, published_exit_code: Exit) -> Exit:
+def final_exit_code(inputs: ActionInputs, files: ReportFiles, published_exit_code: Exit) -> Exit:
     """Apply the input `fail-on-waiting`, and annotate a failure that the report does not explain."""
     exit_code = step_exit(inputs, published_exit_code)
     if exit_code is not Exit.OK:
@@ -239,7 +250,7 @@ def _plan_stages(inputs: ActionInputs, directory: Path, process: Surroundings) -
     from nyl.cli.action.early_plans import plan_stages
 
     _export_token(inputs)
-    with _provider_cache(inputs, process):
+    with provider_cache(inputs, process):
         plan_stages(inputs, directory, process)
     return Exit.OK
 
@@ -254,7 +265,8 @@ def _select_pipelines(inputs: ActionInputs) -> Exit:
     return Exit.OK
 
 
-def _github_settings(process: Surroundings) -> GitHubSettings:
+def github_settings(process: Surroundings) -> GitHubSettings:
+    """Return the [github] section of nyl.toml, or its defaults if the project cannot be opened."""
     with suppress(NylError):  # the nested command reports it
         return open_workspace(process).config.github
     return GitHubSettings()
@@ -267,7 +279,7 @@ def _pull_request(environ: Mapping[str, str]) -> PullRequest | None:
     return None
 
 
-def _provider_cache(inputs: ActionInputs, process: Surroundings) -> AbstractContextManager[None]:
+def provider_cache(inputs: ActionInputs, process: Surroundings) -> AbstractContextManager[None]:
     """Use the Terraform providers in GitHub's cache within the block, if the input `cache-providers` is set."""
     if not inputs.cache_providers:
         return nullcontext()
@@ -288,10 +300,10 @@ def _fallback_author(inputs: ActionInputs, process: Surroundings) -> str | None:
     may_commit = inputs.operation in WRITING
     if not may_commit or _has_git_identity(process):
         return None
-    return _actor(process.environ)
+    return workflow_actor(process.environ)
 
 
-def _actor(environ: Mapping[str, str]) -> str | None:
+def workflow_actor(environ: Mapping[str, str]) -> str | None:
     """Return the name and address of the person who started the workflow."""
     actor = environ.get("GITHUB_ACTOR")
     actor_id = environ.get("GITHUB_ACTOR_ID")

@@ -1,4 +1,8 @@
-"""TODO"""
+"""End a Markdown report with a collapsed block of its commits, and the commands that reproduce it.
+
+For the plan of a pull request, the commands merge it into `main` again, and then run `nyl plan -e dev --base main`.
+A `section` is one environment's part of the report, and `section.source` is its source commit.
+"""
 
 import shlex
 from collections.abc import Mapping, Sequence
@@ -16,13 +20,13 @@ _COMMANDS = {ReportKind.PLAN: "plan", ReportKind.VERIFY: "verify", ReportKind.VA
 """Other report kinds suggest `nyl status`."""
 
 
-def _origin_block(report: Report, context: MarkdownContext) -> Block | None:
+def reproduction_block(report: Report, context: MarkdownContext) -> Block | None:
     """Return the source commits and trees, the pull request's head and base, and the commands to reproduce."""
     sections = list(filter(_has_source_to_show, report.environments))
     if not sections:
         return None
     summary = "Source and steps to reproduce" if report.kind in _COMMANDS else "Source and current status"
-    body = joined([_commits_text(sections, context), _reproduce_commands(report, sections, context)])
+    body = joined([_ids_text(sections, context), _reproduce_commands(report, sections, context)])
     text = folded(summary, body)
     return Block(Rank.ORIGIN, lambda: text, Part.ORIGIN, times=len(sections))
 
@@ -33,15 +37,15 @@ def _has_source_to_show(section: EnvironmentReport) -> bool:
     return bool(section.source) and not is_removed
 
 
-def _commits_text(sections: Sequence[EnvironmentReport], context: MarkdownContext) -> str:
+def _ids_text(sections: Sequence[EnvironmentReport], context: MarkdownContext) -> str:
     pull_request = _without_empty({"Head": context.head, "Base": context.base})
-    commits = [_commits(section) for section in sections]
+    commits = [_labelled_ids(section) for section in sections]
     if len(sections) == 1:
         return _bullet_list(commits[0] | pull_request)
     columns = list(dict.fromkeys(chain.from_iterable(commits)))
     rows = []
-    for section, known in zip(sections, commits, strict=True):
-        cells = [code(known.get(column, "")) for column in columns]
+    for section, ids_by_label in zip(sections, commits, strict=True):
+        cells = [code(ids_by_label.get(column, "")) for column in columns]
         rows.append([code(section.environment), *cells])
     return joined([table(["Environment", *columns], rows), _bullet_list(pull_request)])
 
@@ -50,8 +54,9 @@ def _bullet_list(commits: Mapping[str, str]) -> str:
     return "\n".join(f"- {label}: {code(commit)}" for label, commit in commits.items())
 
 
-def _commits(section: EnvironmentReport) -> dict[str, str]:
+def _labelled_ids(section: EnvironmentReport) -> dict[str, str]:
     commits = {"Source commit": section.source, "Tree": section.tree, "Run": section.run}
+    # `written` names the parts of nyl's state to which the run has committed.
     if "desired" in section.written:
         commits["Desired"] = section.desired
     if "observed" in section.written:
@@ -66,7 +71,7 @@ def _without_empty(commits: Mapping[str, str | None]) -> dict[str, str]:
 def _reproduce_commands(report: Report, sections: Sequence[EnvironmentReport], context: MarkdownContext) -> str:
     """Return a shell block that ends with a command such as `nyl plan -e dev`, after any checkout that it needs."""
     options = [f"-e {shlex.quote(section.environment)}" for section in report.environments]
-    if _needs_preview(report):
+    if _needs_preview_option(report):
         options.append("--preview")
     # The snapshot of a working tree cannot be fetched.
     sources = {section.source for section in sections if section.worktree_source is None}
@@ -82,13 +87,13 @@ def _reproduce_commands(report: Report, sections: Sequence[EnvironmentReport], c
     elif report.kind in (ReportKind.PLAN, ReportKind.VALIDATE) and len(sources) == 1:
         commit = shlex.quote(str(sources.pop()))
         checkout = [f"git fetch origin {commit}", f"git switch --detach {commit}"]
-    if branch := _planned_base(report, context):
+    if branch := planned_base(report, context):
         options.append(f"--base {shlex.quote(branch)}")
     command = " ".join(["nyl", _COMMANDS.get(report.kind, "status"), *options])
     return fence("\n".join([*checkout, command]), "sh")
 
 
-def _planned_base(report: Report, context: MarkdownContext) -> str:
+def planned_base(report: Report, context: MarkdownContext) -> str:
     """Return the branch that a plan's commit would be merged into, or ''.
 
     A suggested `nyl plan` passes it as --base. Otherwise nyl rejects the unmerged commit with NYL-SOURCE-UNREACHABLE.
@@ -98,7 +103,7 @@ def _planned_base(report: Report, context: MarkdownContext) -> str:
     return report.base_option
 
 
-def _needs_preview(report: Report) -> bool:
+def _needs_preview_option(report: Report) -> bool:
     """Return whether `nyl plan` needs --preview to show the same changes, or to run without state."""
     if report.kind is not ReportKind.PLAN:
         return False

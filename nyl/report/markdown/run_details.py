@@ -1,4 +1,4 @@
-"""TODO"""
+"""Describe the workflow run for which a Markdown report is written, so that it can link to runs and workflows."""
 
 from collections.abc import Mapping
 
@@ -6,7 +6,7 @@ from msgspec import Struct
 
 
 class MarkdownContext(Struct, frozen=True):
-    """The pull request and the workflow run, for the code that builds blocks. Unknown values are ''."""
+    """The pull request and the workflow run. Unknown values are ''."""
 
     head: str = ""
     """The pull request's head commit."""

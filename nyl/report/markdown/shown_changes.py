@@ -1,4 +1,15 @@
-"""TODO"""
+"""Record the destructive changes that a plan comment shows, because merging the pull request approves only those.
+
+The *shown record* is a hidden line near the end of the comment: `<!-- nyl:shown v1 BASE64 -->`.
+
+1. `shown_line` writes it from the parts of the plan that fit into the comment.
+2. `with_first_shown` adds since when the comment has shown each change. A person must consent to the merge after a
+   loss of data was first shown, and the comment's own time does not tell, because every push rewrites it.
+3. After the merge, the Action reads it with `read_shown`, and passes it to `nyl reconcile --shown`.
+
+Suppose that an earlier merge left the deletion of a bucket waiting. The base branch plans that deletion too, so it is
+*pending*. The record lists it apart from the pull request's *own* changes, and the merge does not approve it.
+"""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -14,10 +25,13 @@ from nyl.report.markdown.plan_record import read_record, with_record
 from nyl.report.markdown.records import decode_record, encode_record, last_line
 from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
 
-_SHOWN_LINE = re.compile(r"\n\n<!-- nyl:shown v1 ([\w+/=]+) -->(?=(?:\s*<!-- nyl:plan v1 [\w+/=]+ -->)?\s*\Z)")
+_SHOWN_LINE = re.compile(
+    r"\n\n<!-- nyl:shown v1 ([\w+/=]+) -->"
+    r"(?=(?:\s*<!-- nyl:plan v1 [\w+/=]+ -->)?\s*\Z)"  # only the line from `plan_record.py` may follow
+)
 """Only the end of a comment counts, because the plans above it contain arbitrary text."""
 Displayed = tuple[str, str, ShownUnit]
-"""An environment, a unit and the changes that one part of the comment, such as an alert, displays for it."""
+"""An environment, a unit and the changes that one part of the comment, such as an alert, shows for it."""
 
 
 class Replacements(Struct, frozen=True, omit_defaults=True):
@@ -54,10 +68,10 @@ class ShownEnvironment(Struct, frozen=True):
     project: str | None
     """Distinguishes the projects of one repository."""
     units: dict[str, ShownUnit]
-    """The displayed changes that the pull request causes."""
+    """The shown changes that the pull request causes."""
     replacements: dict[str, Replacements] = {}
     pending: tuple[str, ...] = ()
-    """The units whose displayed changes are all pending. They are not in `units`."""
+    """The units whose shown changes are all pending. They are not in `units`."""
     uncompared: tuple[str, ...] = ()
     """The units that could not be compared with the base branch. They are not in `units` either."""
     pending_destructions: dict[str, PendingDestructions] = {}
@@ -72,7 +86,7 @@ class ShownEnvironment(Struct, frozen=True):
     """
 
     def displayed(self, unit: str) -> ShownUnit:
-        """Return a unit's own changes, followed by its pending ones."""
+        """Return all that the comment shows for a unit: its own changes, followed by its pending ones."""
         pending = self.pending_destructions.get(unit)
         return self.units.get(unit, ShownUnit()) | ShownUnit(resources=pending.resources if pending else ())
 
@@ -106,7 +120,7 @@ class ShownEnvironment(Struct, frozen=True):
 
 
 class ShownRecord(Struct, frozen=True):
-    """The changes displayed for a pull request's `head` commit."""
+    """The changes shown for a pull request's `head` commit."""
 
     head: str
     environments: dict[str, ShownEnvironment]
@@ -121,10 +135,10 @@ def replacement_targets(changes: Iterable[ResourceChange], values: ResourceValue
 
 
 def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str:
-    """Return the line with the shown record, or '' if the comment displays no destructive change."""
+    """Return the line with the shown record, or '' if the comment shows no destructive change."""
     sections = {section.environment: section for section in report.environments}
     environments = {}
-    for name, units in _displayed_by_environment(displayed).items():
+    for name, units in _shown_by_environment(displayed).items():
         # If only a promotion deploys the environment, the merge approves no changes in it. That must remain so even if
         # the environment is later set to follow the branch.
         if not sections[name].awaits_promotion:
@@ -154,12 +168,13 @@ def with_first_shown(comment: str, now: int, limit: int, *, replaced: str = "", 
     environments = {}
     for name, plan in record.environments.items():
         old_plan = old_record.environments.get(name) if old_record else None
-        known = old_plan.first_shown(last_edit) if old_plan and old_plan.project == plan.project else {}
-        environments[name] = replace(plan, since=tuple(known.get(change, now) for change in plan.changes()))
+        earlier_times = old_plan.first_shown(last_edit) if old_plan and old_plan.project == plan.project else {}
+        environments[name] = replace(plan, since=tuple(earlier_times.get(change, now) for change in plan.changes()))
     dated = _SHOWN_LINE.sub(_record_line(replace(record, environments=environments)), comment)
-    # The plan record may have filled the comment. It only informs reviewers, so it shrinks to make room.
-    if len(dated.encode()) > limit and (summary := read_record(dated)):
-        dated = with_record(dated.rstrip().removesuffix(last_line(dated)), summary, limit)
+    # The comment's last line, a hidden summary of the whole plan, only informs reviewers. Shrink it to make room.
+    if len(dated.encode()) > limit and (plan_summary := read_record(dated)):
+        without_summary = dated.rstrip().removesuffix(last_line(dated))
+        dated = with_record(without_summary, plan_summary, limit)
     return dated if len(dated.encode()) <= limit else comment
 
 
@@ -172,38 +187,36 @@ def _record_line(record: ShownRecord) -> str:
     return f"\n\n<!-- nyl:shown v1 {encode_record(record)} -->"
 
 
-def _shown_environment(section: EnvironmentReport, displayed: Mapping[str, ShownUnit]) -> ShownEnvironment:
+def _shown_environment(environment: EnvironmentReport, shown_by_unit: Mapping[str, ShownUnit]) -> ShownEnvironment:
     """Separate the pull request's own changes from the pending ones.
 
-    `row.on_base` means that all of a unit's work is pending. If only a part is, `row.pending` has those destructions.
+    A unit's `on_base` is set if all of its work is pending. If only a part is, `pending` has those destructions.
     """
-    rows = [row for row in section.units if row.unit in displayed]
-    with_own_changes = [row for row in rows if not (row.on_base or row.is_uncompared)]
-    units = {row.unit: displayed[row.unit] for row in with_own_changes}
+    plans = [plan for plan in environment.units if plan.unit in shown_by_unit]
+    with_own_changes = [plan for plan in plans if not (plan.on_base or plan.is_uncompared)]
+    own_changes = {plan.unit: shown_by_unit[plan.unit] for plan in with_own_changes}
     pending_destructions = {}
-    for row in with_own_changes:
-        if row.pending is None:
+    for plan in with_own_changes:
+        if plan.pending is None:
             continue
-        shown = displayed[row.unit]
-        planned_on_base = set(row.pending.resources)
-        caused = tuple(change for change in shown.resources if change not in planned_on_base)
-        pending = tuple(change for change in shown.resources if change in planned_on_base)
-        units[row.unit] = replace(shown, resources=caused)
-        pending_destructions[row.unit] = replace(row.pending, resources=pending)
-    entirely_pending = tuple(row.unit for row in rows if row.on_base)
-    uncompared = tuple(row.unit for row in rows if row.is_uncompared)
+        shown = shown_by_unit[plan.unit]
+        all_pending = set(plan.pending.resources)
+        own = tuple(change for change in shown.resources if change not in all_pending)
+        pending = tuple(change for change in shown.resources if change in all_pending)
+        own_changes[plan.unit] = replace(shown, resources=own)
+        pending_destructions[plan.unit] = replace(plan.pending, resources=pending)
     return ShownEnvironment(
-        section.project,
-        units=units,
-        replacements={row.unit: Replacements.of(row) for row in with_own_changes},
-        pending=entirely_pending,
-        uncompared=uncompared,
+        environment.project,
+        units=own_changes,
+        replacements={plan.unit: Replacements.of(plan) for plan in with_own_changes},
+        pending=tuple(plan.unit for plan in plans if plan.on_base),
+        uncompared=tuple(plan.unit for plan in plans if plan.is_uncompared),
         pending_destructions=pending_destructions,
     )
 
 
-def _displayed_by_environment(displayed: Iterable[Displayed]) -> dict[str, dict[str, ShownUnit]]:
-    """Combine the destructive changes that several blocks display, by environment and unit."""
+def _shown_by_environment(displayed: Iterable[Displayed]) -> dict[str, dict[str, ShownUnit]]:
+    """Combine the destructive changes that several blocks show, by environment and unit."""
     merged: dict[str, dict[str, ShownUnit]] = {}
     for environment, unit, shown in displayed:
         if shown == ShownUnit():
