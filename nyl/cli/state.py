@@ -136,7 +136,7 @@ def forget_command(
 ) -> "Exit":
     """Remove retained tombstones and pending teardowns from state, and keep their resources."""
     from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.state import forget, forget_claims
+    from nyl.engine.commands.forget_units import forget, forget_claims
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("state-forget", environment, author, wait_lease)
@@ -229,7 +229,7 @@ def delete_command(
     from nyl.cli.signals import cancelling_signals
     from nyl.core.exits import Exit
     from nyl.core.process.cancellation import CancellationToken
-    from nyl.engine.commands.state import decommission, delete_state
+    from nyl.engine.commands.state_deletion import decommission, delete_state
     from nyl.engine.model.requests import TeardownRequest
     from nyl.engine.model.results import ReportKind
     from nyl.engine.run.state_operations import StateOperation

@@ -23,7 +23,8 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import preview_command
 from nyl.core.structs import replace
-from nyl.engine.commands.teardown import TeardownConclusion, TeardownRun
+from nyl.engine.commands.teardown import TeardownRun
+from nyl.engine.commands.teardown_conclusion import TeardownConclusion
 from nyl.engine.execution.agenda import Agenda
 from nyl.engine.execution.executor import UnitExecutor
 from nyl.engine.execution.records import RunFacts

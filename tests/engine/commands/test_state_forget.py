@@ -5,7 +5,8 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.state import _deletion_change, forget_change
+from nyl.engine.commands.forget_units import forget_change
+from nyl.engine.commands.state_deletion import _deletion_change
 from nyl.engine.rules.holds import apply_hold
 from nyl.state.model.documents import (
     Deletion,

@@ -9,7 +9,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
-from nyl.engine.commands.teardown import TeardownConclusion, tear_down_environment
+from nyl.engine.commands.teardown import tear_down_environment
+from nyl.engine.commands.teardown_conclusion import TeardownConclusion
 from nyl.engine.execution.agenda import Ended, RunOutcome
 from nyl.engine.model.events import Event, Step
 from nyl.engine.model.requests import ApprovalChoice, TeardownRequest

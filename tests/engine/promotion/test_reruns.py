@@ -4,7 +4,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from nyl.core.structs import replace
-from nyl.engine.promotion.target_check import _rerun_warnings
+from nyl.engine.promotion.rollback_check import _rerun_warnings
 from nyl.state.model.documents import InputFile, InputRecord, Work
 from tests.engine.builders import Estate, S, failed, output, uncertain, unit
 from tests.engine.rules.tables import table

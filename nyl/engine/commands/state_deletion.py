@@ -1,0 +1,152 @@
+"""Delete a state."""
+
+from collections.abc import Sequence
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError, Problems
+from nyl.core.exits import Exit
+from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
+from nyl.core.text import counted, enumerated
+from nyl.engine.commands.forget_units import _has_incarnation
+from nyl.engine.commands.teardown import tear_down_environment
+from nyl.engine.model.requests import TeardownRequest
+from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.prepare.environment_lookup import declared_environment, for_deletion, state_of
+from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.removal.teardowns import Teardowns
+from nyl.engine.resolution.dead_runs import imported_state
+from nyl.engine.rules.teardown import TeardownStatus
+from nyl.engine.run.state_operations import DraftTransition, StateChange, StateOperation, operate, take
+from nyl.state.model.documents import LifecycleState
+from nyl.state.model.snapshot import Consumption, StateSnapshot
+
+_MAX_LISTED = 8
+
+
+def delete_state(workspace: Workspace, operation: StateOperation) -> Report:
+    """Remove the state's files in a final commit, and keep its history.
+
+    Raises NYL-STATE-IN-USE if an incarnation remains, and the errors of `operate`.
+    """
+    # Reject a preview or an unknown name. `for_deletion` keeps the error from suggesting another environment's name.
+    with for_deletion(operation.environment, "delete its state"):
+        declared_environment(workspace, operation.environment)
+    return operate(workspace, operation, lambda snapshot, _actor: _deletion_change(snapshot))
+
+
+def decommission(workspace: Workspace, operation: StateOperation) -> Report:
+    """Tear down every unit, then delete the state if all teardowns succeeded (`--teardown`).
+
+    Raises the errors of `_check_before_decommission` and `_check_deletable` before the first teardown.
+    """
+    _check_before_decommission(workspace, operation)
+    request = TeardownRequest(
+        operation.environment,
+        everything=True,
+        reason="decommission",
+        author=operation.author,
+        wait_lease=operation.wait_lease,
+    )
+    teardown = tear_down_environment(workspace, request, precondition=_check_deletable)
+    if teardown.exit is not Exit.OK:
+        return _incomplete_deletion(operation, teardown)
+    try:
+        report = delete_state(workspace, operation)
+    except NylError as error:
+        # A hold or another run may have arrived since. Raising the error would hide the finished teardowns.
+        diagnostics = (*teardown.diagnostics, *error.diagnostics)
+        return _incomplete_deletion(operation, replace(teardown, diagnostics=diagnostics))
+    # An earlier attempt holds the units that it tore down. The holds were deleted with the state, so do not warn.
+    warnings = (each for each in teardown.diagnostics if each.code is not Code.UNIT_HELD)
+    deletion = report.environments[0]
+    return replace(report, environments=(replace(deletion, diagnostics=(*warnings, *deletion.diagnostics)),))
+
+
+def _check_before_decommission(workspace: Workspace, operation: StateOperation) -> None:
+    """Reject an unknown environment, a preview, or an environment with a dead run that is not imported yet."""
+    with for_deletion(operation.environment, "delete its state"):
+        identity = commit_identity(workspace, operation.author)
+        store = state_of(workspace, operation.environment)  # raises for an unknown name, but accepts a preview
+    declared_environment(workspace, operation.environment)  # raises for a preview
+    # An operator must review a dead run's uncertain units first. The state is read only so that such a run raises
+    # NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED.
+    imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
+
+
+def _check_deletable(teardowns: Teardowns) -> None:
+    """Raise an error for each unit that would keep the state from being deleted, before any teardown starts."""
+    ledger = teardowns.ledger
+    environment = ledger.snapshot.environment
+    recorded = ledger.recorded
+    problems = Problems()
+    for unit, document in sorted(recorded.items()):
+        # `nyl teardown --all` holds the units that it has torn down. Those have no incarnation, and are no obstacle.
+        if _has_incarnation(document) and ledger.is_held(unit):
+            problems.add(_held_error(environment, unit))
+    # A retained unit stays in the state so that its producers, `decision.others`, are not torn down. Deleting the
+    # state would end that protection for the producers in other environments.
+    for unit, decision in teardowns.decide().items():
+        if decision.status is not TeardownStatus.HAS_PRODUCERS:
+            continue
+        producers_elsewhere = [name for name in decision.others if name not in recorded]
+        if producers_elsewhere:
+            problems.add(_retained_error(environment, unit, producers_elsewhere))
+    # `teardowns.decide()` has also recorded an error for each unit that Terragrunt excludes or whose driver is missing.
+    for unit, error in teardowns.record.errors.items():
+        problems.add(error.about(environment=environment, unit=unit))
+    problems.raise_any()
+
+
+def _held_error(environment: str, unit: str) -> NylError:
+    message = f"Unit {unit} of {environment} is held, so the state cannot be deleted. No unit was torn down."
+    fix = Sentence("lift the hold with ", command("resume", environment, unit=unit), ", then run this command again")
+    return NylError(Code.STATE_IN_USE, message, fix, environment=environment, unit=unit)
+
+
+def _retained_error(environment: str, unit: str, producers: Sequence[str]) -> NylError:
+    used = enumerated(producers)
+    message = f"Unit {unit} of {environment} is retained, and its record protects {used}. No unit was torn down."
+    fix = Sentence(
+        f"deploy `deletionPolicy: Retain` for {used}, then run this command again; or, to release {unit} and also "
+        f"destroy the units of {environment} that are still in use, run ",
+        command("teardown", environment, all=True, allow_dependents=True),
+        f", then `nyl state delete -e {environment}`",
+    )
+    return NylError(Code.STATE_IN_USE, message, fix, environment=environment, unit=unit)
+
+
+def _incomplete_deletion(operation: StateOperation, section: EnvironmentReport) -> Report:
+    results = {row.unit: str(row.verdict) for row in section.units}
+    return Report(ReportKind.OPERATION, (section,), operation=operation.name, details={"left": results})
+
+
+def _deletion_change(snapshot: StateSnapshot) -> StateChange:
+    """Return the change that deletes a state. Raises NYL-STATE-IN-USE if an incarnation remains."""
+    remaining = sorted(name for name, document in snapshot.desired.items() if _has_incarnation(document))
+    if remaining:
+        raise _state_in_use(snapshot, remaining)
+    dropped = sorted(snapshot.desired)
+    return StateChange(
+        DraftTransition(
+            summary={"deleted": {"environment": snapshot.environment, "unitsWithoutIncarnation": dropped}},
+            consumes=Consumption(evidence=frozenset(snapshot.evidence)),
+            ends=True,  # deletes all of the state's files
+        ),
+        details={"history": "kept on the state refs"},
+    )
+
+
+def _state_in_use(snapshot: StateSnapshot, units: list[str]) -> NylError:
+    environment = snapshot.environment
+    shown = ", ".join(units[:_MAX_LISTED])
+    if len(units) > _MAX_LISTED:
+        shown += f" and {len(units) - _MAX_LISTED} more"
+    message = f"The state of {environment} still has {counted(len(units), 'unit')}: {shown}."
+    teardown = command("teardown", environment, all=True)
+    fix_parts: list[object] = ["run ", teardown, f" first, or use `nyl state delete -e {environment} --teardown`"]
+    tombstones = [name for name in units if snapshot.desired[name].lifecycle is LifecycleState.RETAINED]
+    if tombstones:
+        forget_first = command("state forget", environment, unit=tombstones[0])
+        fix_parts.append(Sentence(f", or drop the tombstone {tombstones[0]} with ", forget_first))
+    return NylError(Code.STATE_IN_USE, message, Sentence(*fix_parts), environment=environment)
