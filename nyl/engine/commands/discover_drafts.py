@@ -55,7 +55,10 @@ def new_unit_drafts(
     requested: Sequence[RootDeployment],
     assumed_kind: str,
 ) -> Iterator[UnitDraft]:
-    """Draft a new unit for each pattern that has a requested deployment without a unit."""
+    """Draft a new unit for each pattern that has a requested deployment without a unit.
+
+    `deployments` are all those in the repository. `without_unit` and `requested` are subsets, which may overlap.
+    """
     folder = directory_for(workspace, project, Editable.UNIT, [_PLACEHOLDER_NAME])
     existing_names = {unit.name for unit in project.units}
 

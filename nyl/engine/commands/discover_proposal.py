@@ -137,8 +137,8 @@ def build_proposal(
     units, failures = _generate_units(proposer, modules, drafts, deployments, existing)
     extended_units = [draft.extends for draft in drafts]
     # The new units may read the Terraform state of any existing unit that its environment selects.
-    unchanged = [unit for unit in existing if unit.is_selected and unit not in extended_units]
-    existing_states = state_owners(proposer, unchanged) if drafts else []
+    unextended = [unit for unit in existing if unit.is_selected and unit not in extended_units]
+    existing_states = state_owners(proposer, unextended) if drafts else []
     return DiscoveryProposal(units, environment_files, existing_states, covered, assumed_kind, failures)
 
 

@@ -1,4 +1,8 @@
-"""Forget units."""
+"""`nyl state forget`: remove units or their claims from an environment's state. Their resources remain.
+
+For `--unit db`, `forget` calls `operate`, which takes the lease and commits the change that `forget_change` returns.
+`db` must be a tombstone, wait for its teardown, or have no resources.
+"""
 
 from collections.abc import Sequence
 
@@ -69,7 +73,7 @@ def _check_forgettable(snapshot: StateSnapshot, unit: str) -> None:
     if document is None:
         raise no_such_unit(snapshot.environment, unit, snapshot.desired)
     # An active unit can be forgotten only if it cannot have resources, as after a failure before any effect.
-    is_active = document.lifecycle is LifecycleState.ACTIVE and _has_incarnation(document)
+    is_active = document.lifecycle is LifecycleState.ACTIVE and has_incarnation(document)
     if is_active and not may_exist(document, snapshot.observed.get(unit)):
         return
     obstacle = _forget_obstacle(document, is_preview=snapshot.record.preview is not None)
@@ -78,7 +82,7 @@ def _check_forgettable(snapshot: StateSnapshot, unit: str) -> None:
         raise _unit_in_use(snapshot.environment, unit, problem, fix)
 
 
-def _has_incarnation(document: DesiredUnit) -> bool:
+def has_incarnation(document: DesiredUnit) -> bool:
     """Return whether a unit has been created and not torn down. The state also lists others, to keep their holds."""
     return document.unit.uid is not None
 

@@ -1,4 +1,7 @@
-"""Read one value."""
+"""`nyl get output`, `artifact` and `unit`: read one unit's results from nyl's state, now or at `state_commit`.
+
+An output or artifact has the value that another unit would receive from a *reference* to it, such as `fromUnit`.
+"""
 
 from collections.abc import Iterable, Mapping
 from functools import partial
@@ -29,8 +32,7 @@ def output_value(
 ) -> Any:
     """Resolve an output as a reference would. Raises NYL-VALUE-UNRESOLVED if the unit has no current receipt.
 
-    With `allow_stale`, an outdated receipt is read anyway, with a warning. The error is still raised if no value is
-    recorded.
+    With `allow_stale`, an outdated receipt is read anyway, with a warning. A missing value is still an error.
     """
     # `pointer` is a reference's location in a unit's spec. It is empty for a reference from the command line.
     reference = Reference(pointer="", producer=UnitAddress(unit, environment), output=output)
@@ -130,7 +132,7 @@ def _why_outdated(workspace: Workspace, producer: UnitAddress, snapshot: StateSn
     resolution = survey.resolutions.get(producer.unit)
     if resolution is None:
         return Unavailable(f"{producer} is no longer part of its environment")
-    if resolution.decision.readable:
+    if resolution.decision.readable:  # its consumers may read the receipt
         return None
     return Unavailable(Sentence(f"{producer} is not current: ", resolution.decision.reason))
 

@@ -58,7 +58,7 @@ def move_units(
     if invocation.failures:
         raise next(iter(invocation.failures.values()))
     old, new = (invocation.rendered[name] for name in environments)
-    old = _origin_after_move(invocation, old, new, units)
+    old = _old_environment_after_move(invocation, old, new, units)
     names = named_units(origin, units)
     move = _UnitMove(workspace, operation, old_store, new_store, names, old, new, require_hold=require_hold)
     old_operation = replace(operation, environment=origin)
@@ -66,8 +66,8 @@ def move_units(
     return operate_on(workspace, old_store, old_operation, move.transfer)
 
 
-def _origin_after_move(
-    invocation: Invocation, origin: RenderedEnvironment, destination: RenderedEnvironment, units: Sequence[str]
+def _old_environment_after_move(
+    invocation: Invocation, old: RenderedEnvironment, new: RenderedEnvironment, units: Sequence[str]
 ) -> RenderedEnvironment:
     """Return the old environment, rendered at the commit at which it must no longer select the units.
 
@@ -76,11 +76,11 @@ def _origin_after_move(
     cannot be promoted before they have moved. So `prod` is rendered at the commit of `shared` instead. After the move,
     `prod` skips the units even at its promoted commit.
     """
-    is_old_promoted = bool(origin.environment.source.promotion_path)
-    is_new_promoted = bool(destination.environment.source.promotion_path)
-    if is_old_promoted and not is_new_promoted and origin.rendering.units.keys() & set(units):
-        return render_environment(invocation.workspace, origin.environment, destination.source, invocation.sources)
-    return origin
+    is_old_promoted = bool(old.environment.source.promotion_path)
+    is_new_promoted = bool(new.environment.source.promotion_path)
+    if is_old_promoted and not is_new_promoted and old.rendering.units.keys() & set(units):
+        return render_environment(invocation.workspace, old.environment, new.source, invocation.sources)
+    return old
 
 
 class _UnitMove(Struct, frozen=True):

@@ -10,10 +10,8 @@
 Checks 1 and 2 read the pushed commits, so uncommitted edits do not affect them.
 
 Check 3 must know each environment's refs, which a field such as `desiredRef` can change. nyl looks for such fields in
-the working tree and in the remote's last known commits, even if the project is invalid.
-
-The module starts with `DeclaredStates`, which finds those refs. Then come the data types, the entry points,
-`PushedTrees`, which reads the commits, and `_PushCheck`. A *tree* is one project's files, in a commit or on disk.
+the working tree and in the remote's last known commits (`DeclaredStates`), even if the project is invalid.
+A *tree* is one project's files, in a commit or on disk.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -29,7 +27,7 @@ from nyl.core.clock import Clock
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.process.cancellation import Background
-from nyl.engine.commands.pushed_trees import PushedTrees, _folder_name, _project_folders
+from nyl.engine.commands.pushed_trees import PushedTrees, folder_name, project_folders
 from nyl.engine.prepare.state_refs import may_store_state_at, mirror_push_error, state_push_error
 from nyl.git.refs import PushedRef
 from nyl.git.repository import Repository
@@ -193,8 +191,7 @@ class _PushCheck:
                 continue
             for tree in self._reader.projects(commit):
                 project = found.setdefault((tree.commit, tree.project_folder), _PushedProject(tree))
-                changes_project = self._reader.brings(pushed, tree)
-                if changes_project:
+                if self._reader.changes_project(pushed, tree):
                     project.refs.append(pushed.ref)
         return list(found.values())
 
@@ -265,7 +262,7 @@ class _PushCheck:
         """
         remote_commits: list[str] = []
         for pushed in self._push.refs:
-            remote_commits += self._reader.remembered(pushed)  # the ref's old tip, and remote-tracking branches
+            remote_commits += self._reader.known_remote_commits(pushed)
         declaring_trees = list(self._declaring_trees(self._working_tree_projects()))
         for commit in dict.fromkeys(remote_commits):
             declaring_trees += self._declaring_trees(self._reader.projects(commit))
@@ -287,7 +284,7 @@ class _PushCheck:
             return
         if root is None:
             return
-        folders = _project_folders(head.entries) if head else set()
+        folders = project_folders(head.entries) if head else set()
         for folder in sorted(folders | _folders_with_changed_config(changes)):
             base = CommitTree(self._reader.objects, head.commit, folder, head.entries) if head else None
             yield WorktreeTree(root, base, changes, folder)
@@ -322,4 +319,4 @@ def _config_of(tree: CommitTree) -> ProjectConfig:
 
 def _folders_with_changed_config(changes: Mapping[str, Changed]) -> set[str]:
     files = (Path(path) for path in changes)
-    return {_folder_name(file.parent) for file in files if file.name == FILE_NAME}
+    return {folder_name(file.parent) for file in files if file.name == FILE_NAME}

@@ -193,16 +193,16 @@ def _sync_commands(workspace: Workspace, *, keeps_commit_ids: bool) -> list[str]
         is_pushed = remote.search(head, [branch])
     except NylError:
         return []  # the state is already published, and this is only advice
-    target = shlex.join([remote_name(workspace.repository) or "", branch.removeprefix("refs/heads/")])
+    remote_and_branch = shlex.join([remote_name(workspace.repository) or "", branch.removeprefix("refs/heads/")])
     if not remote_tips:
         return []  # the remote lacks the branch
     commands = []
     is_up_to_date = is_ancestor(workspace.repository, remote_tips[0], [head])
     if not is_up_to_date:
         strategy = "--no-rebase --no-edit" if keeps_commit_ids and not is_pushed else "--rebase"
-        commands.append(f"git pull {strategy} --autostash {target}")
+        commands.append(f"git pull {strategy} --autostash {remote_and_branch}")
     if not is_pushed:
-        commands.append(f"git push {target}")
+        commands.append(f"git push {remote_and_branch}")
     return commands
 
 

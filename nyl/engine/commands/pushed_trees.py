@@ -1,4 +1,4 @@
-"""Read pushed commits."""
+"""Find the projects in the commits of a `git push`, and decide which of them it changes. No remote is contacted."""
 
 from collections.abc import Iterator
 from functools import cached_property
@@ -47,10 +47,10 @@ class PushedTrees:
     def projects(self, commit: str) -> Iterator[CommitTree]:
         """Yield a tree for each directory that contains a nyl.toml."""
         listing = self._listing(commit)
-        for folder in sorted(_project_folders(listing)):
+        for folder in sorted(project_folders(listing)):
             yield CommitTree(self.objects, commit, folder, listing)
 
-    def brings(self, pushed: PushedRef, project: CommitTree) -> bool:
+    def changes_project(self, pushed: PushedRef, project: CommitTree) -> bool:
         """Return whether pushing a ref changes the project.
 
         It does if the project's directory differs between the ref's old and new tips, or if a new commit touches it.
@@ -72,7 +72,7 @@ class PushedTrees:
         # If Git fails, the project counts as touched and is checked.
         return result.code != 0 or bool(result.stdout.strip())
 
-    def remembered(self, pushed: PushedRef) -> Iterator[str]:
+    def known_remote_commits(self, pushed: PushedRef) -> Iterator[str]:
         """Yield the remote's last known commits of the pushed ref, the current branch and the default branch."""
         branches = [pushed.ref.removeprefix(_BRANCHES), *self._current_branch_if_any, "HEAD"]
         tracking_refs = [f"refs/remotes/{self._remote}/{branch}" for branch in branches]
@@ -106,12 +106,12 @@ class PushedTrees:
         return self._listings[commit]
 
 
-def _project_folders(listing: TreeListing) -> set[str]:
+def project_folders(listing: TreeListing) -> set[str]:
     """Return the directories that contain a nyl.toml, with '' for the root."""
     files = (PurePosixPath(path) for path, _ in listing.ending_with((FILE_NAME,)))
-    return {_folder_name(file.parent) for file in files if file.name == FILE_NAME}
+    return {folder_name(file.parent) for file in files if file.name == FILE_NAME}
 
 
-def _folder_name(folder: PurePath) -> str:
+def folder_name(folder: PurePath) -> str:
     """Format a relative directory, with '' for the root."""
     return "" if str(folder) == "." else str(folder)

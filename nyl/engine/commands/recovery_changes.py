@@ -74,8 +74,7 @@ def mark_unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChan
         raise no_such_unit(environment, unit, snapshot.desired)
     observed = snapshot.observed.get(unit)
     subject = f"Unit {unit} of {environment}"
-    has_teardown_started = is_in_progress(desired)
-    if has_teardown_started:
+    if is_in_progress(desired):  # its teardown has started
         fix = Sentence("run ", abandon_command(desired.unit), " first")
         raise _refused(snapshot, unit, f"{subject} is being torn down.", fix)
     if observed is None or observed.receipt is None:
@@ -293,10 +292,10 @@ def _evidence_to_delete(snapshot: StateSnapshot, changes: Mapping[str, ObservedU
 
 
 def _require_late_result(snapshot: StateSnapshot, unit: str, run: str) -> EvidenceCheckpoint:
-    known = evidence_of(unit, snapshot)
-    evidence = next((candidate for candidate in known if candidate.run == run), None)
+    late_results = evidence_of(unit, snapshot)
+    evidence = next((candidate for candidate in late_results if candidate.run == run), None)
     if evidence is None:
-        runs = ", ".join(candidate.run for candidate in known) or "none"
+        runs = ", ".join(candidate.run for candidate in late_results) or "none"
         raise _refused(
             snapshot,
             unit,

@@ -1,4 +1,7 @@
-"""Delete a state."""
+"""`nyl state delete`: delete an environment's state once all of its units are torn down.
+
+With --teardown, `decommission` tears them down first. `operate` takes the lease and commits the deletion.
+"""
 
 from collections.abc import Sequence
 
@@ -8,7 +11,7 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
-from nyl.engine.commands.forget_units import _has_incarnation
+from nyl.engine.commands.forget_units import has_incarnation
 from nyl.engine.commands.teardown import tear_down_environment
 from nyl.engine.model.requests import TeardownRequest
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
@@ -57,7 +60,7 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
         # A hold or another run may have arrived since. Raising the error would hide the finished teardowns.
         diagnostics = (*teardown.diagnostics, *error.diagnostics)
         return _incomplete_deletion(operation, replace(teardown, diagnostics=diagnostics))
-    # An earlier attempt holds the units that it tore down. The holds were deleted with the state, so do not warn.
+    # An earlier teardown left holds on its units. They were deleted with the state, so do not warn about them.
     warnings = (each for each in teardown.diagnostics if each.code is not Code.UNIT_HELD)
     deletion = report.environments[0]
     return replace(report, environments=(replace(deletion, diagnostics=(*warnings, *deletion.diagnostics)),))
@@ -82,7 +85,7 @@ def _check_deletable(teardowns: Teardowns) -> None:
     problems = Problems()
     for unit, document in sorted(recorded.items()):
         # `nyl teardown --all` holds the units that it has torn down. Those have no incarnation, and are no obstacle.
-        if _has_incarnation(document) and ledger.is_held(unit):
+        if has_incarnation(document) and ledger.is_held(unit):
             problems.add(_held_error(environment, unit))
     # A retained unit stays in the state so that its producers, `decision.others`, are not torn down. Deleting the
     # state would end that protection for the producers in other environments.
@@ -123,14 +126,14 @@ def _incomplete_deletion(operation: StateOperation, section: EnvironmentReport) 
 
 def _deletion_change(snapshot: StateSnapshot) -> StateChange:
     """Return the change that deletes a state. Raises NYL-STATE-IN-USE if an incarnation remains."""
-    remaining = sorted(name for name, document in snapshot.desired.items() if _has_incarnation(document))
+    remaining = sorted(name for name, document in snapshot.desired.items() if has_incarnation(document))
     if remaining:
         raise _state_in_use(snapshot, remaining)
     dropped = sorted(snapshot.desired)
     return StateChange(
         DraftTransition(
             summary={"deleted": {"environment": snapshot.environment, "unitsWithoutIncarnation": dropped}},
-            consumes=Consumption(evidence=frozenset(snapshot.evidence)),
+            consumes=Consumption(evidence=frozenset(snapshot.evidence)),  # deletes the refs with dead runs' results
             ends=True,  # deletes all of the state's files
         ),
         details={"history": "kept on the state refs"},

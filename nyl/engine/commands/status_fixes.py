@@ -1,4 +1,9 @@
-"""Adapt the fixes of a status."""
+"""Adapt the advice (*fixes*) of `nyl status` so that it does not undo a rollback or a *hotfix*.
+
+A hotfix deploys another commit with --source. The state's `override` records that, and any pause. A plain
+`nyl reconcile` would repair drift, but also replace the hotfix, so `keeping_version` adds --source to that command.
+`survey` has the environment's declared units (`prepared`) and its state (`snapshot`).
+"""
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
@@ -16,14 +21,10 @@ _ROLLBACK_OPTIONS = frozenset({"source", "no-destroy"})
 """The options of the `nyl reconcile` that rolls back all units to a commit."""
 
 
-def _with_fixes_for_deployed_version(
+def with_fixes_for_deployed_version(
     survey: Survey, report: EnvironmentReport, override: SourceOverride | None
 ) -> EnvironmentReport:
-    """Return the report with fixes that do not undo a rollback or a hotfix.
-
-    For example, a plain `nyl reconcile` would repair drift, but also replace a hotfix. `keeping_version` therefore adds
-    --source with the hotfix's commit to the suggested command.
-    """
+    """Return the report with fixes that keep the deployed version."""
     if override is not None and override.pause is not None:
         return _with_pause(survey, report, override, override.pause)
     environment = survey.prepared.environment

@@ -1,4 +1,7 @@
-"""Conclude a teardown."""
+"""Build the transition commit and the report of a finished `nyl teardown`.
+
+They also include the results of the dead runs that this run imported, which `ledger.takeover` describes.
+"""
 
 from collections.abc import Iterator, Mapping
 from functools import cached_property
@@ -46,12 +49,9 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     named: frozenset[str]
     requested: TeardownRequested
     details: Mapping[str, object] = {}
-    """Additional fields for the commit's summary, such as `sourceOverride` if this teardown has --source."""
+    """More fields for the commit's summary, such as `sourceOverride` if this teardown has --source."""
     repeated: CommandLine | None = None
-    """The same `nyl teardown` command, which warnings suggest in order to continue.
-
-    A reconcile would lack the teardown's options, and do other work too.
-    """
+    """The same `nyl teardown` command. Warnings suggest it, as a reconcile would lack its options and do more."""
     redeploy: CommandLine | None = None
     """The command that deploys the environment again."""
     override: SourceOverride | None = None
@@ -83,7 +83,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Build the transition, which is empty if nothing changed."""
-        self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, kinds={}))
+        self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, kinds={}))  # no source was rendered
         takeover = self.ledger.takeover
         body = summary(self.units, sorted(takeover.recovered), sorted(takeover.imported), self._summary_details)
         transition = ledger_transition(self.ledger, self.facts, self.units, body, runner, evaluated_at)

@@ -3,6 +3,7 @@
 A PromotionPath (`search.path`) leads from a `source` environment to a target, which stores a `record` of each
 promotion. A version *qualifies* if it has the attestations and soak time that the path requires, and has no
 *rejection*: a failed test, or a rollback from it. A request is *automatic* if it names no version.
+A `Phrase` has one wording for terminals, and another for GitHub workflows.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,4 +1,9 @@
-"""Check a rollback."""
+"""Look ahead to the reconcile that deploys a promoted rollback, before the promotion (`record`) is stored.
+
+Suppose that prod goes back to v1. `check_rollback` refuses that if a unit of v1 reads a value that another environment
+no longer provides. Otherwise, it warns about the scripts that run again, such as a migration.
+A `Survey` compares the units of v1 (`prepared`) with prod's state (`snapshot`). Its `resolutions` have their statuses.
+"""
 
 from collections.abc import Collection, Iterator
 
@@ -10,7 +15,7 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.promotion.target_check import _commit_to_deploy, _open_target, with_record
+from nyl.engine.promotion.target_check import commit_to_deploy, open_target, with_record
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.rules.decision import DecisionStatus
@@ -22,8 +27,6 @@ from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import RecoveryPolicy
 
-# Step 2: check a rollback
-
 
 def check_rollback(
     workspace: Workspace, environment: Environment, record: PromotionRecord, snapshot: StateSnapshot
@@ -34,9 +37,9 @@ def check_rollback(
     """
     name = environment.name
     after = with_record(snapshot, record)
-    source = _commit_to_deploy(workspace, environment, after.promotions) or Source(record.source_commit)
+    source = commit_to_deploy(workspace, environment, after.promotions) or Source(record.source_commit)
     try:
-        with _open_target(workspace, environment, source) as invocation:
+        with open_target(workspace, environment, source) as invocation:
             survey = survey_environment(invocation, invocation.prepare(name), after, evaluates_fingerprints=False)
     except NylError as error:  # The list is only advice, and must not prevent a rollback.
         message = f"Cannot list the scripts that the rollback runs again: {error.diagnostic.message}"

@@ -86,6 +86,9 @@ class Search(Struct, frozen=True, dict=True):
 
     `states` are the source's versions, newest first. `records` has the target's newest record for each path name.
     `stages` reads the history of Git and of the environments. Without it, the checks that need those find nothing.
+
+    Use `restored` first, and `find` if that is None. `find` tests each of the `_candidates` for `obstacles`, which
+    combines `goes_back`, the `blocking` ones of its `rejections`, the `requirements` and `undone_message`.
     """
 
     path: PromotionPath
@@ -123,23 +126,23 @@ class Search(Struct, frozen=True, dict=True):
     def restored(self) -> PromotionRecord | None:
         """The earlier record that a rollback returns to, such as that of v1. None for any other request."""
         request = self.request
-        previous = self.last_promotion
-        if not (request.names_version and previous and self.stages):
+        last_promotion = self.last_promotion
+        if not (request.names_version and last_promotion and self.stages):
             return None
-        if previous.rollback and request.selects(previous):
-            return previous  # The request repeats the last rollback.
+        if last_promotion.rollback and request.selects(last_promotion):
+            return last_promotion  # The request repeats the last rollback.
         # A newer commit is not a rollback, and searching for its record would read all of them.
         if named_version := self.newest_candidate:
-            is_older = self.stages.goes_back(named_version.settled.source_commit, previous.source_commit)
+            is_older = self.stages.goes_back(named_version.settled.source_commit, last_promotion.source_commit)
             if is_older is False:  # None means that the commits' ancestry does not decide it
                 return None
-        selected = filter(request.selects, self.stages.records(self.path))
-        record = next(selected, None)
+        matching_records = filter(request.selects, self.stages.records(self.path))
+        record = next(matching_records, None)
         if record is None:
             return None  # The target has never received this version.
         if record.path != self.path.name:
             # A removed path may have run beside this one instead of being renamed to it. Its record has other values.
-            record = next((each for each in selected if each.path == self.path.name), record)
+            record = next((each for each in matching_records if each.path == self.path.name), record)
         is_rollback = self.goes_back(record.source_commit, self.states.named(record.state.desired_commit))
         return record if is_rollback else None
 
@@ -272,10 +275,10 @@ class Search(Struct, frozen=True, dict=True):
 
     def _recent(self) -> Iterator[SettledVersion]:
         """Yield the versions back to the one that was last promoted."""
-        previous = self.last_promotion
+        last_promotion = self.last_promotion
         for version in islice(self.states, SEARCHED_VERSIONS):
             yield version
-            if previous is not None and previous.state.desired_commit == version.desired_commit:
+            if last_promotion is not None and last_promotion.state.desired_commit == version.desired_commit:
                 return
 
 
