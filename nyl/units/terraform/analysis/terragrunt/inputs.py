@@ -25,8 +25,7 @@ from nyl.units.terraform.analysis.input_discovery import discover_inputs
 from nyl.units.terraform.analysis.scan_warnings import can_move, path_warnings, untracked_warning
 from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
 from nyl.units.terraform.analysis.terragrunt.exclusions import find_exclusion
-from nyl.units.terraform.analysis.terragrunt.module_version import passed_version_variables
-from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, passed_state_variables
+from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, passed_state_variables, passed_version_variables
 from nyl.units.terraform.analysis.values import ANY, CLONE
 from nyl.units.terraform.analysis.variables import RootVariables
 

@@ -1,4 +1,9 @@
-"""Find the environment variables that select a Terragrunt unit's Terraform state."""
+"""Find the environment variables that select a Terragrunt unit's Terraform state or its module's version.
+
+With `source = "git::https://ci:${get_env("TOKEN")}@example.com/parts.git//app?ref=${get_env("RELEASE")}"`, a new
+`RELEASE` selects other code, whereas a new `TOKEN` does not. To tell them apart, nyl evaluates the configuration once
+for each variable, with only that one unknown, and checks whether another version or state location appears.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -8,9 +13,11 @@ from typing import Any
 from nyl.units.terraform.analysis.configuration import STATE_LOCATION
 from nyl.units.terraform.analysis.terragrunt.config import CHECKOUT_NAME, TerragruntConfig, strings
 from nyl.units.terraform.analysis.values import ANY, Value, apply, lookup
+from nyl.units.terraform.analysis.variables import RootVariables
 
 ALWAYS_PASSED = frozenset({"HOME", "LANG", "PATH", "TMPDIR"})
 SET_VALUE = "set it in `spec.env.values`, with one environment for each value"
+_VERSION = re.compile(r"[?&](?:ref|rev|version)=([^&]*)")
 _BACKEND_BLOCK = re.compile(r'\bbackend\s+"([\w-]+)"\s*\{((?:[^{}]|\{[^{}]*\})*)')
 _SETTING = re.compile(r'(\w+)\s*=\s*"([^"\n]*)"')
 
@@ -78,3 +85,31 @@ def _location_settings(backend: str) -> list[str]:
     paths = [*STATE_LOCATION.get(backend, {}), *(["workspace_dir"] if backend == "local" else [])]
     # `workspaces.name` is an object in `remote_state`, but `generated_backends` flattens it.
     return [name for path in paths for name in path.split(".") if name not in ("conn_str", "region")]
+
+
+def passed_version_variables(config: TerragruntConfig, spec: Mapping[str, Any]) -> list[str]:
+    """Return the variables that select the module's version, and that the unit receives from the runner."""
+    possible = _versions(config)
+    can_vary = len(possible) > 1 or any(ANY in version for version in possible)
+    passed = passed_variables(config, spec)
+    if not (can_vary and passed):
+        return []
+    declared_value = RootVariables(spec, var_files=()).environment
+
+    def versions_with(unknown: str) -> set[str]:
+        def variable(name: str, default: Value) -> Value:
+            if name == unknown:
+                return CHECKOUT_NAME  # unlike `ANY`, it differs from other unknown text, such as a file's content
+            if name in passed:
+                return "value" if default == ANY else default
+            return declared_value(name, default)
+
+        return _versions(TerragruntConfig(config.reads.tree, config.directory, variable))
+
+    usual = versions_with(unknown="")
+    return [name for name in sorted(passed) if versions_with(unknown=name) - usual]
+
+
+def _versions(config: TerragruntConfig) -> set[str]:
+    """Return the versions that a remote `terraform.source` may have, such as `v1.0.0` for `?ref=v1.0.0`."""
+    return {version for source in config.sources for version in _VERSION.findall(source)}
