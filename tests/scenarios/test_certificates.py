@@ -46,7 +46,7 @@ class Machine:
             if name.upper().endswith(("_PROXY", "_CA_BUNDLE")):
                 monkeypatch.delenv(name)
         monkeypatch.setenv("SSL_CERT_FILE", self.write("system.pem", COMPANY, NO_KEY_USAGE))
-        for module in ("nyl.core.tls", "nyl.units.images.transport"):
+        for module in ("nyl.core.tls", "nyl.units.images.tls_configuration"):
             monkeypatch.setattr(f"{module}.DEFAULT_CA_BUNDLE_PATH", self.write("certifi.pem", PUBLIC))
         monkeypatch.setattr(ImageRepository, "is_loopback", False)
         monkeypatch.setattr(time, "sleep", lambda seconds: None)

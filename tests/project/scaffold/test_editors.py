@@ -12,7 +12,7 @@ from jsonschema import Draft7Validator
 from msgspec.structs import fields
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.model.references import _FIELDS
+from nyl.engine.model.references import _FROM_UNIT_FIELDS
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.editor_schemas import configuration_schema
 from nyl.project.scaffold.editors import RESOURCES_SCHEMA, SETTINGS_SCHEMA, write_schemas
@@ -41,7 +41,7 @@ def test_examples_and_starter_files_match_the_schema_before_templating() -> None
         COMMAND + "enabled: '{{ a | native }}'\n  deletionPolicy: '{{ b }}'\n  env: {passthrough: '{{ c | native }}'}",
         COMMAND + "timeout: 1d2h30m",
         COMMAND + "timeout: '{{ values.minutes }}m'",
-        COMMAND + "values: {a: [{fromUnit: {" + ", ".join(f"{name}: b" for name in sorted(_FIELDS)) + "}}]}",
+        COMMAND + "values: {a: [{fromUnit: {" + ", ".join(f"{name}: b" for name in sorted(_FROM_UNIT_FIELDS)) + "}}]}",
         COMMAND + "values: {a: {fromUnit: '{{ b | native }}'}, c: {fromUnit: {unit: d, '{{ e }}': f}}}",
         COMMAND + "values: {a: {fromPromotion: {value: b}}, from_unit: kg, fromProduction: {value: c}}",
         UNIT + "'{{ values.spec | native }}'",
