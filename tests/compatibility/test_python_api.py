@@ -78,6 +78,16 @@ def test_merged_modules_keep_their_own_meaning_of_a_name():
     assert importlib.import_module("nyl.cli.get").command.name == "get"
 
 
+def test_old_path_works_if_its_directory_was_left_behind(tmp_path, monkeypatch):
+    (tmp_path / "admin/__pycache__").mkdir(parents=True)
+    engine = importlib.import_module("nyl.engine")
+    monkeypatch.setattr(engine, "__path__", [*engine.__path__, str(tmp_path)])
+    sys.modules.pop("nyl.engine.admin", None)
+
+    with pytest.deprecated_call(match="nyl.engine.admin has moved"):
+        importlib.import_module("nyl.engine.admin")
+
+
 def test_unknown_module_is_not_found():
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module("nyl.engine.missing")
