@@ -28,12 +28,7 @@ from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.commit_messages import summary
 from nyl.engine.run.conclusion import ledger_transition
 from nyl.engine.run.state_operations import landed_section
-from nyl.state.model.documents import (
-    EnvironmentRecord,
-    LifecycleState,
-    SourceOverride,
-    TeardownRequested,
-)
+from nyl.state.model.documents import EnvironmentRecord, LifecycleState, SourceOverride, TeardownRequested
 from nyl.state.model.snapshot import Consumption, Landed, Transition
 
 

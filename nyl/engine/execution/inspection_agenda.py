@@ -17,10 +17,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Agenda, Ended, RunOutcome, Started, Unblocked
-from nyl.engine.execution.records import (
-    RunFacts,
-    receipt_checkpoint,
-)
+from nyl.engine.execution.records import RunFacts, receipt_checkpoint
 from nyl.engine.execution.unit_agendas import count_done
 from nyl.engine.prepare.recorded_units import RecordedUnit
 from nyl.engine.prepare.units import CheckedUnit

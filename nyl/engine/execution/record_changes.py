@@ -21,9 +21,7 @@ from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.input_changes import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 from nyl.git.worktree.snapshots import is_snapshot_ref
-from nyl.state.model.documents import (
-    DesiredUnit,
-)
+from nyl.state.model.documents import DesiredUnit
 
 
 def changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation | None:

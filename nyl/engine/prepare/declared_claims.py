@@ -13,10 +13,7 @@ from typing import TYPE_CHECKING, cast
 from nyl.core.canonical import digest
 from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.engine.prepare.content import rooted
-from nyl.engine.prepare.units import (
-    call_driver_hook,
-    inputs_of,
-)
+from nyl.engine.prepare.units import call_driver_hook, inputs_of
 from nyl.engine.rules.claim_conflicts import duplicate_errors
 from nyl.engine.rules.claims import Claimant
 from nyl.project.loading.discovery import Project

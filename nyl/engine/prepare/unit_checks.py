@@ -34,13 +34,7 @@ from nyl.engine.model.unit_graph import collect_cycles
 from nyl.engine.prepare.units import CheckedUnit, KnownUnits, Renderings
 from nyl.project.resources import UNITS, Environment, PromotionPath
 from nyl.project.templating.units import check_moved_from
-from nyl.project.units import (
-    PUBLICATION_KIND,
-    ApprovalBinding,
-    DeletionPolicy,
-    RenderedUnit,
-    UnitAddress,
-)
+from nyl.project.units import PUBLICATION_KIND, ApprovalBinding, DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.units.admission import check_admission, secret_keys
 from nyl.units.completion import Expansion
 from nyl.units.driver import Capability, Driver

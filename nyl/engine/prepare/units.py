@@ -20,20 +20,11 @@ from nyl.core.canonical import digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.structs import replace
-from nyl.engine.model.references import (
-    PromotionReference,
-    Reference,
-    Requirement,
-)
+from nyl.engine.model.references import PromotionReference, Reference, Requirement
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import UNITS
 from nyl.project.templating.units import Rendering
-from nyl.project.units import (
-    SCRIPT_KIND,
-    TERRAFORM_KINDS,
-    RenderedUnit,
-    UnitAddress,
-)
+from nyl.project.units import SCRIPT_KIND, TERRAFORM_KINDS, RenderedUnit, UnitAddress
 from nyl.units.admission import secret_keys
 from nyl.units.completion import Completes, Completion, Expands, Expansion
 from nyl.units.driver import Capability, Driver, RecoveryPolicy, ResolvedUnit

@@ -39,10 +39,7 @@ from nyl.engine.rules.declarations import RecordedKinds, spared_since
 from nyl.engine.rules.holds import HeldDeclaration, held_detail, with_pending
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_requested_or_started, is_tombstone
-from nyl.engine.rules.teardown import (
-    TeardownDecision,
-    TeardownStatus,
-)
+from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus
 from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Failed, Removed

@@ -22,11 +22,7 @@ from nyl.engine.trees.conversion_warnings import application_warnings, project_w
 from nyl.kubernetes.adoption.conversion import convert
 from nyl.kubernetes.adoption.drafts import ReviewNote
 from nyl.kubernetes.adoption.outcomes import ConversionOutcome
-from nyl.kubernetes.adoption.search import (
-    ApplicationDocument,
-    find_applications,
-    read_applications,
-)
+from nyl.kubernetes.adoption.search import ApplicationDocument, find_applications, read_applications
 from nyl.kubernetes.adoption.trial import OverlaidTree, yaml_files
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession
 from nyl.kubernetes.rendering.selection import excluded_source_directories

@@ -7,9 +7,7 @@ from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.text import suggest
 from nyl.project.config import ProjectConfig
 from nyl.project.parsing.kind_schemas import spec_schema, unknown_kind
-from nyl.project.resources import (
-    UNITS,
-)
+from nyl.project.resources import UNITS
 from nyl.project.templating.units import rendered_kind
 from nyl.project.units import RenderedKind, UnitDocument, UnitKind, UnitKinds
 

@@ -19,10 +19,7 @@ import shlex
 from collections.abc import Sequence
 
 from nyl.core.sentences import command
-from nyl.engine.model.results import (
-    Action,
-    UnitReport,
-)
+from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.next_steps import approval_argument
 from nyl.report.markdown.budget import Block, Part, Rank, linked

@@ -10,11 +10,7 @@
 from collections.abc import Iterator, Sequence
 
 from nyl.core.text import counted
-from nyl.engine.model.results import (
-    AttestationReport,
-    AttestationStatus,
-    EnvironmentReport,
-)
+from nyl.engine.model.results import AttestationReport, AttestationStatus, EnvironmentReport
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.escape import clipped, code, prose, table
 from nyl.report.markdown.listings import LONGEST_REASON, folded
