@@ -36,7 +36,7 @@ def override_loss_warnings(
 
     @cache
     def is_merged(deployed: str) -> bool | None:
-        return precedes(workspace.repository, remote.refs, deployed, commit, refs=())
+        return precedes(workspace.repository, remote.refs, deployed, prepared.source.tip, refs=())
 
     if is_merged(record.source_commit):
         return ()

@@ -327,6 +327,19 @@ def test_a_unit_that_was_renamed_since_a_hotfix_goes_back_only_if_it_differs(wor
     assert [each["message"].partition("go back: ")[2] for each in ended] == listed
 
 
+@pytest.mark.parametrize(("branch", "goes_back"), [("hotfix", False), ("main", True)])
+def test_an_uncommitted_edit_takes_back_a_hotfix_only_if_its_branch_lacks_it(world, branch, goes_back):
+    world.write("units/db.yaml", declarations.command("db", ["true"])).commit()
+    world.git("switch", "-qc", "hotfix")
+    hotfix = world.write("units/db.yaml", declarations.command("db", ["echo", "fixed"])).commit(branch="hotfix")
+    world.git("switch", "-q", "main")
+    world.reconcile("-e", "dev", "--source", hotfix)
+    world.git("switch", "-q", branch)
+    world.write("units/db.yaml", declarations.command("db", ["echo", "edited"]))
+    codes = [each["code"] for each in world.plan("-e", "dev", "--worktree").diagnostics]
+    assert ("NYL-SOURCE-OVERRIDE-ENDED" in codes) is goes_back
+
+
 def test_a_summarized_failure_survives_a_state_move(world):
     bad = release(world, 1)
     attest(world, "fail")
