@@ -9,8 +9,8 @@ With the secret `alice`:
 | `public_drift` | The description of a Terraform unit's drift | `db["***"] has changed` |
 
 nyl compares two masked plans to check that they have the same changes. If `bob` is a secret too, deleting `db["alice"]`
-and deleting `db["bob"]` look the same. Such a change or attribute therefore records the plan's digest, so that it
-equals only one from the same plan.
+and deleting `db["bob"]` look the same. A masked change therefore records its plan's digest in `plan`, and a masked
+attribute gets that digest as its value. The two plans have different digests, so the changes differ again.
 
 The functions convert a driver's values, as in `bool(change.routine)`, because a driver may return any type.
 """
@@ -110,8 +110,8 @@ def public_plan(
         resources = (_public_change(each, public_address, masker, plan.digest) for each in plan.resources)
         plan = replace(plan, resources=tuple(resources))
     if plan.values is not None:
-        # Two jobs compare these values, so both must mask them alike. Leave out the masks that tools have requested
-        # with `::add-mask::`, because they depend on which units ran.
+        # The CI job that applies a plan compares these values with those of the job that planned, so both must mask
+        # them alike. Leave out the masks that tools requested with `::add-mask::`, which depend on the units that ran.
         stable_masker = masker.without_requests()
         values = {
             public_address(address): _public_attributes(attributes, stable_masker, plan.digest)

@@ -156,8 +156,8 @@ class Transcript:
         self._buffer = rest + pending_cr
 
     def _mask_and_show(self, text: str) -> None:
-        text = without_moves(text)
-        if mentions_command(text):
+        text = without_moves(text)  # removes the cursor and erase sequences
+        if mentions_command(text):  # Drop each command, and hide the value where `set -x` has echoed one.
             shown = [without_value(line, MASK) for line in text.split("\n") if not is_command(line)]
             if not shown:
                 return
@@ -205,7 +205,7 @@ class MaskedStream:
         complete, newline, rest = (self._buffer + self._decoder.decode(data)).rpartition("\n")
         if newline:
             self._write(self._masked(complete + newline))
-        chunk_size = max(LONGEST_LINE, 2 * self._masker.longest)
+        chunk_size = max(LONGEST_LINE, 2 * self._masker.longest)  # as in `Transcript._show_complete_lines`
         while len(rest) > chunk_size and not _is_unfinished_command(rest):
             shown, held_back = self._masker.split(without_moves(rest[:chunk_size]))
             self._write(shown)

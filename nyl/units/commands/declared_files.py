@@ -24,50 +24,49 @@ from nyl.units.source_tree import submodule_of
 
 def check_declared_files(spec: Mapping[str, Any], source: DeclaredSource, _project: DeclaredSource) -> DiscoveredInputs:
     """Return warnings about `spec.files`, and the extra files for `checkout: files`. Raises NYL-SOURCE-INPUT."""
-    directory = _working_directory(spec.get("workingDir", "."), source)
+    working_dir = _working_directory(spec.get("workingDir", "."), source)
     declared = source.files
-    warnings = [*_symlink_warnings(source, declared), *_command_warnings(spec, source, directory)]
+    warnings = [*_symlink_warnings(source, declared), *_command_warnings(spec, source, working_dir)]
     program = arguments(spec["command"])[0]
     looks_unsplit = " " in program and not program.startswith("/")
-    if looks_unsplit and not tracked_file(source.tree, posixpath.join(directory, program)):
+    if looks_unsplit and not tracked_file(source.tree, posixpath.join(working_dir, program)):
         message = f"`spec.command` runs a program named {program!r}, because a list is not split at spaces."
         fix = "write each argument as its own list item, or write the command as a string instead of a list"
         warnings.append(Diagnostic(Code.RESOURCE_INVALID, message, fix, Severity.WARNING))
-    added = _files_to_check_out(spec, source, directory) - declared if is_partial(spec) else frozenset()
+    added = _files_to_check_out(spec, source, working_dir) - declared if is_partial(spec) else frozenset()
     submodules = added.intersection(source.tree.entries.submodules)
-    # `possible` checks out the added files, but skips submodules unless they are `required`. `unused` keeps them all
-    # out of the execution key, so that only `spec.files` decides when the unit runs.
+    # nyl checks out `possible` files, but a submodule only if it is `required`. Both would normally enter the execution
+    # key. `unused` keeps them out of it, so that only `spec.files` decides when the unit runs.
     return DiscoveredInputs(required=submodules, possible=added, warnings=tuple(warnings), unused=added)
 
 
-def _command_warnings(spec: Mapping[str, Any], source: DeclaredSource, directory: str) -> Iterator[Diagnostic]:
+def _command_warnings(spec: Mapping[str, Any], source: DeclaredSource, working_dir: str) -> Iterator[Diagnostic]:
     """Warn about the files and directories in `spec.command` whose changes would not run the unit.
 
     A committed file, or a directory written with a slash, counts as used. A word such as `web` in `docker restart
     web` may only happen to name a directory, so it causes a warning only if the unit has no `spec.files` at all.
     """
     argv = arguments(spec["command"])
-    used = (tracked_file(source.tree, path) for path in command_paths(argv, directory))
+    used = (tracked_file(source.tree, path) for path in command_paths(argv, working_dir))
     unlisted = {file for file in used if file} - source.files - source.excluded
     # Skip the directories if the unit declares `files: []`, or has a fingerprint, which may cover a directory.
     reads_no_files = "files" in spec and not spec["files"]
     skips_directories = reads_no_files or "fingerprint" in spec
-    words = frozenset[str]() if skips_directories else command_paths(argv, "")
+    words = frozenset[str]() if skips_directories else command_paths(argv, "")  # as written in the command
     words_with_slash = (word for word in words if "/" in word)
-    project_directory = source.directory
-    unlisted |= _unlisted_directories(words_with_slash, source, directory) - {project_directory}
+    unlisted |= _unlisted_directories(words_with_slash, source, working_dir) - {source.directory}  # except the project
     if unlisted:
         yield _unlisted_warning(source, "The command uses", sorted(unlisted))
     elif "files" not in spec:
-        possible = _unlisted_directories(words, source, directory)
-        if possible:
+        maybe_used = _unlisted_directories(words, source, working_dir)
+        if maybe_used:
             fix = "list the files that the command reads in `spec.files`, or set `files: []`; the unit then runs again"
-            yield replace(_unlisted_warning(source, "The command may use", sorted(possible)), fix=fix)
+            yield replace(_unlisted_warning(source, "The command may use", sorted(maybe_used)), fix=fix)
 
 
-def _unlisted_directories(words: Iterable[str], source: DeclaredSource, directory: str) -> set[str]:
+def _unlisted_directories(words: Iterable[str], source: DeclaredSource, working_dir: str) -> set[str]:
     """Return the directories among a command's words from which `spec.files` selects no file."""
-    named = {named_directory(source.tree, word, directory) for word in words}
+    named = {named_directory(source.tree, word, working_dir) for word in words}
     return {path for path in named if path is not None and not _selects_from(source, path)}
 
 
@@ -76,7 +75,7 @@ def _selects_from(source: DeclaredSource, directory: str) -> bool:
     return any(file.startswith(prefix) for file in source.files)
 
 
-def _files_to_check_out(spec: Mapping[str, Any], source: DeclaredSource, directory: str) -> frozenset[str]:
+def _files_to_check_out(spec: Mapping[str, Any], source: DeclaredSource, working_dir: str) -> frozenset[str]:
     """Return the declared files and the files that any step refers to, with the symlinks that lead to them.
 
     `spec.files` is not enough: it usually omits the teardown script, because editing that should not run the unit.
@@ -87,7 +86,7 @@ def _files_to_check_out(spec: Mapping[str, Any], source: DeclaredSource, directo
         steps.append(teardown)
     steps += [arguments(spec[name]) for name in ("command", "fingerprint", "plan", "verify", "inspect") if name in spec]
     paths = {source.locate(spec.get("workingDir", ".")), *source.files}
-    paths.update(path for step in steps for path in command_paths(step, directory))
+    paths.update(path for step in steps for path in command_paths(step, working_dir))
     found = filter(None, (tracked_file(source.tree, path) for path in paths))
     return frozenset(found).union(*(source.tree.resolve(path).symlinks for path in paths))
 

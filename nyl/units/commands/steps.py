@@ -1,10 +1,10 @@
 """Run the steps of a unit, exchange data with them and interpret their exit status.
 
 A *step* is a field of a Command that contains a program, such as `command: ./deploy.sh` or `verify: [make, check]`.
-`arguments` turns a step into an argument list, and `run_step` runs that with the files in `StepFiles`. Then one of two
-functions interprets the result:
+`arguments` turns a step into an argument list, and `run_step` runs that with the files in `StepFiles`. Then
+`step_failure` interprets the result if the step has side effects, and `interruption_failure` if it has none:
 
-    the step                    step_failure, for side effects    interruption_failure, for none
+    the step                    step_failure                      interruption_failure
     could not start             Failed                            Failed
     was interrupted             Uncertain                         Failed
     exited with an error code   Failed                            None; the caller interprets the code

@@ -123,7 +123,8 @@ def _run_buildah(job: ImageBuildJob, *words: str) -> None:
     subcommand = words[:2] if words[0] == "manifest" else words[:1]
     # Recent versions of buildah read this variable, and reject it in combination with --timestamp.
     result = job.context.run([_BUILDAH, *words], variables={EPOCH_VARIABLE: ""}, cwd=job.context.temporary)
-    failure = failure_of(" ".join([_BUILDAH, *subcommand]), result, job.unit, started="push" in subcommand)
+    may_change_registry = "push" in subcommand
+    failure = failure_of(" ".join([_BUILDAH, *subcommand]), result, job.unit, started=may_change_registry)
     if failure is not None:
         raise _BuildError(failure)
 

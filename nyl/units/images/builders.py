@@ -58,8 +58,8 @@ class ImageBuildJob(Struct, frozen=True):
     def argument_options(self) -> list[str]:
         """The options for build arguments, which both builders accept."""
         arguments = dict(self.spec.build_args or {})
-        # NYL_BUILD_COMMIT is the commit of the build context, which can be in another repository. Only
-        # `UnitContext`, nyl's implementation of `ExecutionContext`, records the commit of each source field.
+        # NYL_BUILD_COMMIT is the commit of the build context, which can be in another repository. nyl's own
+        # `UnitContext` has it in `commits`, under the field's JSON pointer. The default is the source commit.
         commits = self.context.commits if isinstance(self.context, UnitContext) else {}
         commit = commits.get(self.spec.context.pointer, self.context.revision)
         # buildah warns about an argument that the Dockerfile does not declare.

@@ -60,7 +60,7 @@ def buildx_options(job: ImageBuildJob, *, push: bool) -> list[str]:
     spec = job.spec
     staged = job.staged
     output = f"type=image,name={job.reference},push={str(push).lower()},unpack=false"
-    if job.wants_epoch:
+    if job.wants_epoch:  # The unit or its Dockerfile asks for fixed timestamps, with SOURCE_DATE_EPOCH.
         # BuildKit cannot unpack an image with rewritten timestamps. Before Docker 29.1.3, the containerd image store
         # unpacks every image that it stores, despite `unpack=false`.
         output += ",store=false,rewrite-timestamp=true"

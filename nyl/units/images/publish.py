@@ -9,7 +9,8 @@
 | No such image | Builds |
 
 It then sets `spec.tags` and a *digest tag*, `nyl-sha256-<digest>`, which protects the image from garbage collection.
-It returns the image's artifact. `verify_image` checks later that the image still exists.
+It returns the image's artifact. `verify_image` checks later that the image still exists. An image for several platforms
+is *complete*, or *intact*, if the registry still has the image of each platform.
 """
 
 import platform
@@ -72,7 +73,7 @@ class _Access(Struct, frozen=True):
 def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
     """Reuse or build an image, and tag it. Fail before building if the registry is unavailable."""
     spec = image_spec(unit.spec)
-    may_have_pushed = False
+    may_have_pushed = False  # A failure reports this as `started`: whether the unit may have had effects.
     try:
         with _open_registry(spec, context) as access:
             stored = stored_images(unit, context, access.registry)
@@ -198,8 +199,11 @@ def _is_rebuild_forced(receipt: ReceiptFacts, own_key_tag: str, *, is_still_stor
         return receipt.drifted  # The receipt has no image, so this cannot be a repair.
     if not is_still_stored:
         return False  # A repair may reuse another stored image.
-    # The retry of a failed --reapply does not set `drifted`. The receipt then already has this key tag.
-    return receipt.drifted or own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())
+    if receipt.drifted:
+        return True
+    # The retry of a failed --reapply does not set `drifted`. But if the receipt has this key tag, the inputs are
+    # unchanged. With its image still stored, the unit would then have no other reason to run.
+    return own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())
 
 
 def _matches_platform(manifest: ImageManifest, spec: ImageSpec, registry: Registry) -> bool:

@@ -85,7 +85,7 @@ def _read_rules(files: Iterable[Path]) -> IgnoreRules:
 
 def _committed_directories(source: SourceField, context: ExecutionContext, rules: IgnoreRules) -> set[str]:
     """List a build context's directories from its commit, as the checkout lacks those whose files are all ignored."""
-    # For each source field, `listings` has all files in its commit, and `roots` has the root of its checkout.
+    # For a field such as `spec.context`, `listings` has all files in its commit, and `roots` the root of its checkout.
     if not isinstance(context, UnitContext) or source.pointer not in context.listings:
         return set()
     parts = _locate(source, source.path, context).relative_to(context.roots[source.pointer]).parts

@@ -141,19 +141,16 @@ def set_nyl_tags(
 ) -> None:
     """Set the digest tags, and then the two key tags.
 
-    Before the execution, the tag    Key tag                                Shared key tag
-    pointed to this image            stays                                  stays
-    pointed to another image         moves                                  moves only after a build
-    did not exist                    is created, unless a build pushed it   is created
+    `stored` has the tags from before the execution. `is_reused` means that `manifest` was found there, and not built.
     """
     _set_digest_tags(manifest, registry)
     for image in stored.intact:
         if image != manifest:
             _protect_replaced_image(image, registry, context)
     own_tag = key_tag(context.execution_key)
-    if stored.by_key_tag and stored.by_key_tag != manifest:  # another image replaces the unit's earlier one
+    if stored.by_key_tag and stored.by_key_tag != manifest:  # the tag still points to an earlier image
         _move_key_tag(own_tag, manifest, registry, context)
-    elif is_reused and not stored.by_key_tag:  # the image was found by the shared key tag
+    elif is_reused and not stored.by_key_tag:  # without a build, nothing has pushed the tag
         _create_nyl_tag(own_tag, manifest, registry)
     shared_tag = shared_key_tag(unit, context)
     if shared_tag is None or stored.by_shared_key_tag == manifest:
@@ -177,8 +174,8 @@ def set_spec_tags(
     """Point `spec.tags` at the image, except the `skipped` ones. Raises TagConflict and TaggingInterrupted."""
     own_digests = {image.digest for image in (stored.by_key_tag, stored.by_shared_key_tag) if image}
     own_digests.update(receipt_digests(context.receipt)[:1])  # the receipt's image, without its platforms
-    # Check every tag for a conflict before setting any. A failed execution writes no receipt, so the next commit's
-    # execution would treat a tag that was already set as another image's.
+    # Check every tag before setting any. Suppose that `a` is set, and `b` then conflicts. The failure writes no
+    # receipt, so the next commit's execution would not recognize the image of `a` as its own, and could not move it.
     outdated = [
         tag
         for tag in spec.tags
@@ -237,8 +234,8 @@ def tag_action(digest: str, named: str | None, own: Collection[str], *, move: bo
     """Decide whether to point a spec tag at the image `digest`.
 
     `named` is the digest that the tag points to now, or None for a new tag. A tag may be moved from one of the unit's
-    `own` earlier images, or from any image if `move` (`spec.moveTags`) is set. Not moving a tag cannot give a consumer
-    the wrong image, because consumers read the digest.
+    `own` earlier images, or from any image if `move` (`spec.moveTags`) is set. Refusing is safe for consumers, because
+    they pull the image by its digest.
     """
     if named == digest:
         return TagAction.KEEP

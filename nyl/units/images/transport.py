@@ -240,7 +240,7 @@ class Transport:
                 allow_redirects=False,
                 stream=True,
                 proxies=self._proxies(url),
-                verify=False if skips_verification else None,
+                verify=False if skips_verification else None,  # None keeps the session's setting
                 cert=tls.client_certificate,
                 **options,
             )

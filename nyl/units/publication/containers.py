@@ -4,7 +4,7 @@
 | --- | --- |
 | Has restarted at least three times, exited after short runs, and is not running | DEGRADED: a crash loop |
 | Has crashed after short runs, but fewer times, or has just started again | PROGRESSING: it may recover |
-| Has another problem, such as an image that cannot be pulled | HEALTHY: Argo CD's status decides |
+| Has another problem, such as an image that cannot be pulled | HEALTHY, the lowest, so that Argo CD's status decides |
 
 A container's output can contain secrets. That output also appears in termination messages, in the events of probes and
 lifecycle hooks, and in the runtime's errors. From those texts, only the phrases in `_SAFE_TO_QUOTE` are reported.
@@ -116,11 +116,11 @@ def _exit_problem(
         return PodProblem(
             f"cannot start its command{_safe_excerpt(last.message)}{restarts}", pod.describe_command, state
         )
-    # kubelet throttles a Pod's events after a few restarts. If the container was stopped, as kubelet does after a
-    # failed probe, the probe's event from an earlier run therefore counts too.
+    # Look for a probe that failed during the last run. That event may be missing, because kubelet throttles events
+    # after a few restarts. If the container was stopped, as after a failed probe, an older event counts too.
     since = None if last.exit_code in _EXIT_CODES_OF_A_STOP else last.started_at
     probe = _failed_probe(pod, events, _RESTARTING_PROBES, since)
-    if last.was_complete and not probe:
+    if last.was_complete and not probe:  # It ran stably and exited with 0, as a queue worker does, so it is no crash.
         state = State.HEALTHY
     cause = f" after failing {probe}" if probe else ""
     logs = f"logs {pod.metadata.name} -c {container.name}"

@@ -39,7 +39,7 @@ def planned_change(
     facts = {
         **destination_facts(environment, tree.target),
         "written": {path: tree.files[path].sha256 for path in changes.written},
-        # The objects in `update.kept` are removed too. Their files stay so that Argo CD can run their delete hooks.
+        # `update.kept` has the files of removed objects, which stay only so that Argo CD can run their delete hooks.
         "removed": [*changes.removed, *update.kept],
     }
     summary = "" if update.is_empty else "\n".join([*_publication_lines(tree, update, diffs), ""])

@@ -1,7 +1,8 @@
 """Find out why a workload's Pods do not run. Pure.
 
 `pod_problem` finds the Pods of one workload and describes a problem, such as "container web exited with code 1;
-4 restarts". Its `resource` is Argo CD's summary of the workload. `may_be_crash_looping` checks a single Pod.
+4 restarts". It gets the same object twice: `workload` from kubectl, and `resource` from Argo CD's status.
+`may_be_crash_looping` checks a single Pod.
 
 The containers of a Deployment, StatefulSet or DaemonSet should keep running. Those of a Job or a standalone Pod, a
 "task", are expected to exit.

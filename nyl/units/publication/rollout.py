@@ -97,7 +97,7 @@ def verify_rollout(
     if rollout.state >= State.DEGRADED:
         return Verified(drifted=False, health="degraded", attestations={HEALTHY: "fail"})
     # Revoking a pass restarts the soak time, so two kinds of finding keep the pass: PROGRESSING, because Pods restart
-    # and scale in normal operation, and an old status that Argo CD may merely have had no reason to refresh.
+    # and scale in normal operation, and `possibly_idle`, an old status that Argo CD may not have needed to refresh.
     not_progressing = [finding for finding in rollout.findings if finding.state is not State.PROGRESSING]
     is_revoked = any(finding.application not in watch.possibly_idle for finding in not_progressing)
     health = "unknown" if rollout.state is State.UNKNOWN else "pending"

@@ -193,7 +193,7 @@ class RolloutWatch:
         # An Application with the same name may sync another repository, branch or path.
         matching = {name: live[name] for name in sources if name in live and live[name].source == sources[name]}
         # Argo CD may report any commit of the branch. It counts if the Application's directory is as published.
-        revisions = {}
+        revisions = {}  # for each matching Application, the reported commits that count
         for name, application in matching.items():
             directory = sources[name].path
             revisions[name] = [each for each in application.commits if self._has_published_directory(each, directory)]
@@ -247,9 +247,9 @@ class RolloutWatch:
     def _refresh_unhealthy(self, rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
         """Refresh the Applications that are not healthy yet, and return whether any refresh was requested.
 
-        An Application is refreshed before the catalog has synced, and again once the catalog has created its
-        AppProject. The refresh is then repeated, because Argo CD can report an outdated health for minutes, as it
-        does after creating a CRD.
+        An Application may lack its AppProject until the catalog has synced, so that event makes a new refresh due at
+        once. Refreshes are also repeated, because Argo CD can report an outdated health for minutes, as it does after
+        creating a CRD.
         """
         unhealthy = {finding.application for finding in rollout.findings}
         is_catalog_synced = self._catalog not in unhealthy
@@ -259,7 +259,8 @@ class RolloutWatch:
         names = set()
         for name in unhealthy & matching:
             due = self._next_refresh.get((name, is_catalog_synced))
-            # `wait` does not return during a refresh, so repeating one would delay the report of a failed sync.
+            # Repeat only while the rollout can still succeed. `wait` does not return during a refresh, so another one
+            # would delay the report of a failed sync.
             if due is None or (rollout.state.is_awaited and due <= now):
                 names.add(name)
                 self._next_refresh[name, is_catalog_synced] = now + _REPEAT_REFRESH_SECONDS

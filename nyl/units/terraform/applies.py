@@ -117,8 +117,8 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
     held_outputs.release()
     if plan.is_empty:
         return Applied(messages, keeps_outputs=True, keeps_resources=True, removes_output=False)
-    # Compare actual outputs, not planned ones: an unknown value often stays, and old providers may change a known one.
-    # `new_state` has no outputs if it was only predicted or could not be read.
+    # Compare the actual outputs. One that is "known after apply" often keeps its value, and an old provider may apply
+    # another value than it planned. `new_state` has no outputs if it was only predicted or could not be read.
     outputs = outputs_of(new_state) if "outputs" in new_state else messages.all_outputs
     return Applied(
         messages,
@@ -172,7 +172,8 @@ def _is_known_to_keep_outputs(before: PriorState | None, outputs: Mapping[str, A
 def _removes_output(plan: SavedPlan, messages: ApplyMessages, outputs: Mapping[str, Any] | None) -> bool:
     if plan.prior_state is None or outputs is None:
         return False
-    # If a resource was deleted too, only a whole removed output counts, so that readers stop using that resource.
+    # A lost key, such as `subnets["b"]`, does not count if a resource was deleted too: the units that read this state
+    # must then run, to stop using that resource. The loss of a whole output always counts.
     return stops_readers(output_losses(plan.prior_state.outputs, outputs), messages.destroyed(plan.printed or b""))
 
 

@@ -86,7 +86,7 @@ class ApplyMessages:
         created = {address for action, address in self._completed if action in ("create", "replace")}
         deleted = {address for action, address in self._completed if action in ("delete", "replace")}
         # A deposed object is the leftover of a failed replacement. The messages give it the address of the resource
-        # that still exists, so only the plan's text distinguishes them.
+        # that still exists, so only the plan's text distinguishes them. Two deletions mean that both are gone.
         deposed = set(_DEPOSED.findall(printed_plan.decode(errors="replace")))
         if not self._is_supported_format:
             return []

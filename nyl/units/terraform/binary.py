@@ -7,7 +7,7 @@
 3. A version file, such as `.terraform-version`.
 
 `find_binary` then searches PATH and the version managers' directories. Without a version, the unit runs the one that a
-shell would run. There are three kinds of executable:
+shell would run. There are three kinds of executable, and only the tool itself is *direct*:
 
     Executable                    is_script    Binary.is_direct
     Terraform's own release       no           yes

@@ -43,10 +43,10 @@ class HeldOutput:
 
     def __init__(self, context: ExecutionContext) -> None:
         self._context = context
-        self.data = bytearray()
+        self.data = bytearray()  # the held standard output
         self._held_errors: list[str] = []
-        self._early_progress: Transcript | None = None
-        """Inside `before_state_is_masked`, prints the progress messages, which the context's `sink` would hold."""
+        self._progress_before_masking: Transcript | None = None
+        """Prints progress messages while the `sink` holds all lines. None outside `before_state_is_masked`."""
         self._printer: LastLines | None = None
         """Prints lines to the original `sink`, and remembers the last ones for the command's result."""
 
@@ -63,14 +63,15 @@ class HeldOutput:
 
     def after_progress(self, line: bytes) -> str | None:
         """Return a line of `plan` to print now, or None. The progress messages end at the first blank line."""
-        if self.data or not line.strip():
+        is_past_progress = bool(self.data) or not line.strip()
+        if is_past_progress:
             return self.hold(line)
-        if self._early_progress is None:  # The state is masked already, so the message can keep its IDs.
+        if self._progress_before_masking is None:  # The state is masked already, so the message can keep its IDs.
             return line.decode(errors="replace")
         message = _INSTANCE_KEY.sub(b"[...]", line)
         if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # the ID continues on the next line
             return self.hold(line)
-        self._early_progress.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
+        self._progress_before_masking.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
         return None
 
     @contextmanager
@@ -81,7 +82,7 @@ class HeldOutput:
         sink = context.sink
         self._printer = LastLines(context.sink)
         context.sink = self._held_errors.append
-        self._early_progress = Transcript(self._printer, context.masker)
+        self._progress_before_masking = Transcript(self._printer, context.masker)
         try:
             yield
         except TerraformError:
@@ -91,7 +92,7 @@ class HeldOutput:
             raise
         finally:
             context.sink = sink
-            self._early_progress = None
+            self._progress_before_masking = None
 
     @contextmanager
     def from_first_error(self) -> Iterator[None]:

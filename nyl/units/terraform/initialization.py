@@ -7,7 +7,8 @@ tool, Terraform or OpenTofu, and call `_run_init`, with or without Terragrunt. A
     _init_with_cache_fallback    with an empty plugin cache, after a checksum error
     _run_init                    without the backend, if a plan cannot create the missing state
 
-In two cases, an override file replaces the backend with an empty local scratch state, and `workspace_exists` is False:
+Despite its name, `workspace_exists` says whether the backend has a state for the unit. If not, `_set_backend_aside`
+clears it, and `_use_scratch_state` then overrides the backend with an empty local state. This happens in two cases:
 
 * The workspace does not exist. Planning must not create it, but most backends would as soon as a command reads it.
   Before a command writes state, `with_workspace` restores the real backend and creates the workspace.
@@ -170,8 +171,7 @@ def _prepare_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
     workdir = _run_init(workdir, may_use_pg=may_use_pg, may_lack_state=how.may_lack_state)
     check_backend(workdir.backend, workdir.workspace, spec.get("backendType"))
     _warn_unpinned(workdir, locked_before_init)
-    init_found_no_state = not workdir.workspace_exists
-    if init_found_no_state:
+    if not workdir.workspace_exists:  # `_run_init` could not create the state, and has set the backend aside.
         _use_scratch_state(workdir)
     elif _is_workspace_missing(workdir):
         workdir = _set_backend_aside(workdir)
@@ -186,8 +186,8 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
     if how.purpose is Purpose.VALIDATE:
         return replace(workdir, terragrunt=session)
-    # A teardown checks out the last deployed commit. Its `exclude` blocks do not count in a preview, or if nyl has
-    # already checked those of the current commit.
+    # A teardown runs the last deployed commit, whose `exclude` blocks may be outdated. They are ignored if nyl has
+    # already checked those of the current commit, and in a preview.
     obeys_exclusions = not isinstance(workdir.context, UnitContext) or workdir.context.obeys_exclusions
     if obeys_exclusions and how.purpose is not Purpose.INSPECT:
         session.check_not_excluded(how.purpose.value)
@@ -204,7 +204,7 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
         how.before_init(workdir)
     if workdir.workspace_exists:
         session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
-    else:  # `init` found no state, and could not create one
+    else:  # `_run_init` could not create the state, and has set the backend aside.
         _use_scratch_state(workdir)
     _warn_unpinned(workdir, locked_before_init)
     return workdir

@@ -57,7 +57,7 @@ class LazyPlan:
         if self.saved.partial:
             return self.saved.partial
         if self.saved.document is None:
-            return ""  # with -allow-deferral, `make_plan` would have read the JSON plan, so no change is deferred
+            return ""  # Only -allow-deferral defers changes, and with it `make_plan` always reads the JSON plan.
         return "" if self.show().complete else "deferred changes"
 
     @property
@@ -102,7 +102,8 @@ class LazyPlan:
         unit = self.workdir.unit
         if "prepare" not in unit.spec:
             return planned
-        # Two builds rarely produce the same bytes, so the digest covers only the plan's inputs and actions.
+        # `prepare` rarely builds the same bytes twice, so an approval of the plan's values would not match a later
+        # plan. The digest therefore covers only the plan's inputs and actions.
         return without_built_values(planned, self._saved_with_json().document, unit, self.workdir.context.execution_key)
 
     def text(self) -> str:
@@ -163,7 +164,8 @@ class LazyPlan:
         workdir = self.workdir
         if self._shown is None:
             declarations = parsed_declarations(workdir)
-            # A wrapper script may rewrite the exit code of `plan`, so only `show` can confirm that a plan is empty.
+            # `is_empty` comes from the exit code of `plan`, which a wrapper script may rewrite. So skip the cache for
+            # an empty plan, and let `show` confirm that it has no changes.
             if declarations is None and not self.saved.is_empty:
                 declarations = cached_declarations(workdir)
             if declarations is not None:

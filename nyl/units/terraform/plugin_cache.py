@@ -60,7 +60,7 @@ def plugin_cache_for_init(
         missing = {entry.name for entry in read_lock_file(lock_file)} - cached_versions
         needs_download = missing or mismatched
         is_first_init = not first_init_marker.exists()
-        if exclusive or unit_configures_cache or needs_download or is_first_init:
+        if exclusive or unit_configures_cache or needs_download or is_first_init:  # `init` runs with the lock held.
             private = None
             if mismatched and not unit_configures_cache:
                 # `init` would overwrite a mismatched package that another unit may be running. Hide it from `init`.

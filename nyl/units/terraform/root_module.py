@@ -155,7 +155,7 @@ class RootModule:
 
     @property
     def state(self) -> str | None:
-        """The name that a unit which reads this state has in its `remote_states`.
+        """The name by which other units refer to this state, which is normally `backend_state`.
 
         `nyl discover` overrides it with a name such as `Terragrunt unit live/app`, because Terragrunt's `dependency`
         blocks refer to a directory.

@@ -4,7 +4,7 @@ Terraform and OpenTofu ("the tool") hide a sensitive attribute, but print its un
 in the `input` of `terraform_data` appears in plain text in that resource's `output`.
 
 `mask_variables`, `mask_state` and `mask_plan` register such values with the unit's masker, as each source becomes
-available. Most are masked only for display. Those `in_terraform_data` are also kept out of stored outputs.
+available. Most are masked only for display. nyl also refuses to store an output with a value from `terraform_data`.
 """
 
 import json

@@ -236,8 +236,9 @@ def listed_variables(spec: Mapping[str, Any]) -> set[str]:
 def settings_from_variables(backend: str, listed: Collection[str], value_of: Callable[[str], Any]) -> dict[str, Any]:
     """Return the backend settings that come from environment variables.
 
-    One of the `SERVER_VARIABLES` is used only if it is `listed` by name in `spec.env`. Otherwise a pattern such as
-    `AWS_*` would make nearly every state's location unknown until run time.
+    One of the `SERVER_VARIABLES` is used only if it is `listed` by name in `spec.env`. A pattern such as `AWS_*` does
+    not count. It is common and matches `AWS_ENDPOINT_URL`, whose value only the runner has, so nearly every state's
+    location would be unknown until run time.
     """
     settings = {setting: value_of(name) for setting, name in _variables_by_setting(backend).items()}
     for setting, names in SERVER_VARIABLES.get(backend, {}).items():

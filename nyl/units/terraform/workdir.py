@@ -50,7 +50,7 @@ _PLAIN_ERROR = re.compile(r"Error [a-z]|Failed to ")
 _LOCATION = re.compile(r"^\s*on (.+? line \d+)[,:]", re.MULTILINE)
 """Captures `main.tf line 3` in `on main.tf line 3, in module "vpc":`."""
 _SETUP_COMMANDS = ("init", "workspace", "plan")
-"""Commands whose live output a report may omit. The changes of `plan` are printed later, so they are kept."""
+"""A report may omit what these print while they run. A plan's changes are printed afterwards, so they remain."""
 INIT_ARGUMENTS = ("init", "-input=false", "-no-color")
 _THROUGH_TERRAGRUNT = ("init", "plan", "apply", "destroy", "import", "refresh", "console")
 """The commands that need Terragrunt's hooks and `extra_arguments`."""
@@ -66,7 +66,7 @@ class Workdir(Struct, frozen=True, dict=True):
     data: Path
     """The tool's TF_DATA_DIR."""
     variables: Mapping[str, str]
-    """Environment variables in addition to the unit's."""
+    """The environment variables that nyl adds to the unit's. Terraform's input variables are in `var_files`."""
     var_files: tuple[Path, ...]
     """In increasing order of precedence, with `spec.variables` last."""
     workspace_exists: bool = True
@@ -114,7 +114,7 @@ class Workdir(Struct, frozen=True, dict=True):
 
     @property
     def var_options(self) -> tuple[str, ...]:
-        """The options that set variables."""
+        """The `-var` and `-var-file` options, which set Terraform's input variables."""
         inherited = self.terragrunt.var_options if self.terragrunt else ()
         return (*inherited, *(f"-var-file={file}" for file in self.var_files))
 
@@ -154,7 +154,7 @@ class Workdir(Struct, frozen=True, dict=True):
             if self.terragrunt and arguments[0] in _THROUGH_TERRAGRUNT:
                 result = self.terragrunt.run(argv[1:], self.variables, start)
             else:
-                result = start(NativeCommand(argv, self._direct_variables, self.folder))
+                result = start(NativeCommand(argv, self._env_for_direct_call, self.folder))
         if arguments[0] == "apply":  # a provisioner may have left processes running
             warn_about_killed_processes(self.context, self.binary.program, result)
         return self._check_result(result)
@@ -168,7 +168,7 @@ class Workdir(Struct, frozen=True, dict=True):
         `keep` receives each chunk of stdout and returns the bytes to capture.
         """
         argv = self._argv(arguments)
-        merged = {**self._direct_variables, **variables}
+        merged = {**self._env_for_direct_call, **variables}
         with filtering_capture(self.context, keep):
             return self._check_result(self.context.run(argv, variables=merged, cwd=self.folder, capture_stdout=True))
 
@@ -202,7 +202,7 @@ class Workdir(Struct, frozen=True, dict=True):
         words = self._with_var_files(arguments)
         if self.terragrunt and words and words[0] in _THROUGH_TERRAGRUNT:
             return self.terragrunt.native(words, self.variables)
-        return NativeCommand([str(self.binary.path), *words], self._direct_variables, self.folder)
+        return NativeCommand([str(self.binary.path), *words], self._env_for_direct_call, self.folder)
 
     def failed(self, command: str, result: ToolResult) -> TerraformError:
         """Return the error for an unexpected exit code, with the tool's first error and its location."""
@@ -228,7 +228,7 @@ class Workdir(Struct, frozen=True, dict=True):
         )
 
     @property
-    def _direct_variables(self) -> Mapping[str, str]:
+    def _env_for_direct_call(self) -> Mapping[str, str]:
         """The environment variables for a command that bypasses Terragrunt, including those that Terragrunt sets."""
         return self.environment if self.terragrunt else self.variables
 

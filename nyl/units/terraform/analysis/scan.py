@@ -54,7 +54,8 @@ _WORD = re.compile(r"""[^\s"'`=;,:@|&<>()]+""")
 def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables) -> DiscoveredInputs:
     """Return the files in `tree` that a root module can read, and warnings about inputs that nyl cannot track.
 
-    `request` has two lists of files from the spec. For a module in `app`:
+    `request.declared` has all files that the spec selects, and `request.listed` only those that the user added for the
+    module to read. For a module in `app`:
 
         spec.files               declared           listed
         not set                  app/*              nothing
@@ -116,7 +117,7 @@ def _scan_module(scope: Scope, reads: FileReads) -> Iterator[Scope]:
             yield from _scan_module(child, reads)
         # Evaluating an argument records the files that its functions read, so every block is evaluated.
         arguments = list(block_arguments(scope, block, Frame(files=(block.location.file,))))
-        # A directory in a value that is only passed on, such as a local value, is not necessarily read in full.
+        # `locals { dir = "../shared" }` does not read that directory. The block that uses the value is scanned instead.
         only_passes_values = bool(local_modules) or block.type in ("locals", "output", "variable", "terraform")
         if not only_passes_values:
             _scan_arguments(block, arguments, reads)
@@ -210,7 +211,7 @@ def runs_program(block: HclBlock) -> bool:
 
 
 def _add_program_files(reads: FileReads, declared: frozenset[str]) -> None:
-    """Add the files that a script is likely to open.
+    """Record in `reads.possible` the files that a script is likely to open.
 
     These are the targets of the symlinks among the `declared` files. If a module outside those files runs a program,
     such as `../modules/build`, its whole directory is added too.

@@ -52,7 +52,7 @@ def can_move(source: object, version: object) -> bool:
         # Keep the `+` of a tag such as `v1.0+build`, which `parse_qs` would turn into a space.
         query = parse_qs(source.partition("?")[2].replace("+", "%2B"))
         ref = (query.get("ref") or query.get("rev") or [""])[0]
-        may_hide_pin = ANY in (ref or _CREDENTIALS.sub("", source))
+        may_hide_pin = ANY in (ref or _CREDENTIALS.sub("", source))  # Unknown text could be or contain a fixed ref.
         if may_hide_pin:
             return False
         is_pinned = ref.startswith(("tags/", "refs/tags/")) or _FIXED_REF.fullmatch(ref)

@@ -15,7 +15,7 @@ from nyl.units.terraform.analysis.configuration import NOT_LITERAL, constant, pa
 from nyl.units.terraform.analysis.values import ANY, Value, either, options
 
 UNSET = object()
-"""A `default` for lookups, which shows in the result that nothing sets the variable."""
+"""Pass this as the `default` of a lookup. If it is returned, nothing sets the variable."""
 
 
 def automatic_var_files(tree: SourceTree, root: str) -> list[str]:

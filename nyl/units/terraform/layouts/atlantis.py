@@ -77,7 +77,7 @@ def _deployment(
     effects = StepEffects(directory, names_by_file, shell_variables)
     workflow_name = project.get("workflow")
     workflow = checked_mapping(workflows.get(workflow_name or "default"))
-    for phase, default_steps in (("plan", ["init", "plan"]), ("apply", [])):
+    for phase, default_steps in (("plan", ["init", "plan"]), ("apply", [])):  # `apply` passes nothing.
         for step in checked_list(checked_mapping(workflow.get(phase)).get("steps")) or default_steps:
             effects.add_step(step)
     workspace = effects.selected_workspace or project_workspace

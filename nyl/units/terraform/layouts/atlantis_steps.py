@@ -48,9 +48,9 @@ class StepEffects:
     selected_workspace: str | None = None
     var_files: list[str] = field(default_factory=list)
     backend_files: list[str] = field(default_factory=list)
-    variables: dict[str, str] = field(default_factory=dict)
-    backend: dict[str, str] = field(default_factory=dict)
-    env: dict[str, str] = field(default_factory=dict)
+    variables: dict[str, str] = field(default_factory=dict)  # from `-var`
+    backend: dict[str, str] = field(default_factory=dict)  # from `-backend-config`
+    env: dict[str, str] = field(default_factory=dict)  # from `env` steps
     unknown: list[str] = field(default_factory=list)
     """The steps, commands and options whose effect could not be determined."""
 

@@ -134,9 +134,10 @@ class TerragruntSession:
         relay_settings = {"saved_plan": self._saved_plan_settings()} if tool_command == "apply" else {}
         invocation = self._invocation([terragrunt_command, *options], variables, tool_command, **relay_settings)
         result, call = self._run_recorded(run, invocation)
-        if tool_command == "init" and call is None and result.exit_code == 1 and self._dependency_outputs():
-            # Terragrunt read a dependency, and failed before `init`. Mocks are often allowed only for `plan`, so
-            # request `plan`: Terragrunt runs `init` automatically, and the relay skips the plan itself.
+        failed_before_init = tool_command == "init" and call is None and result.exit_code == 1
+        if failed_before_init and self._dependency_outputs():
+            # A dependency may lack outputs, and its `mock_outputs` are often allowed only for `plan`. So request
+            # `plan`: Terragrunt runs `init` automatically, and `tool_command=None` makes the relay skip the plan.
             result, call = self._run_recorded(run, self._invocation(["plan"], variables, tool_command=None))
 
         if result.exit_code is None or result.timed_out or result.cancelled:
@@ -157,7 +158,7 @@ class TerragruntSession:
 
     def _tool_result(self, command: str, options: Sequence[str], result: ToolResult, call: _Call | None) -> ToolResult:
         """Put the tool's exit code into Terragrunt's `result`. After a plan, also set `var_options`."""
-        status = 0 if call is None else call["status"]
+        status = 0 if call is None else call["status"]  # Without a call, the failure can only be Terragrunt's.
         if status is None or status < 0:  # the tool did not finish, or a signal killed it
             return replace(result, exit_code=None, signal=-status if status else None)
         tool_succeeded = status == 0 or (command, status) == ("plan", 2)  # 2 means that the plan has changes
@@ -286,11 +287,11 @@ class TerragruntSession:
         ]
         return NativeCommand(argv, {**variables, **_TERRAGRUNT_VARIABLES, **relay_variables}, self._directory)
 
-    def _run_recorded(self, start: _Run, invocation: NativeCommand) -> tuple[ToolResult, _Call | None]:
+    def _run_recorded(self, run: _Run, invocation: NativeCommand) -> tuple[ToolResult, _Call | None]:
         """Run Terragrunt, and return its result and the relay's record. That is None if it never called the tool."""
         file = self._relay_directory / relay.CALL
         file.unlink(missing_ok=True)
-        result = start(invocation)
+        result = run(invocation)
         with suppress(OSError, ValueError):
             call = json.loads(file.read_bytes())
             self.folder = Path(call["directory"])
