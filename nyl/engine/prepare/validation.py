@@ -75,8 +75,8 @@ class ProjectCheck:
     results cover the checked environments: `cycle` finds dependency cycles, `promotions` and `path_warnings` check the
     PromotionPaths, and `units` and `order` describe the environments.
 
-    `folder` is the project's directory in the repository. The arguments from `tree` on concern the dependencies that
-    drivers derive from the units' files. If `tree` provides the repository's files, there are two kinds:
+    `folder` is the project's directory in the repository. `tree` returns the repository's files. If it is given, the
+    check also covers the two kinds of dependency that drivers derive from a unit's files:
 
     * On a directory, as with Terragrunt's `dependency` blocks.
     * On a resource, as with `terraform_remote_state`. These never cause an error, and `infers=False` skips them.

@@ -66,7 +66,7 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
         can_retest = failed_in_source and version.ended_at is None  # The source still runs this version unchanged.
         first_fix = retest_fix(source, version, blocking) if can_retest else choose_another
         return _rejection_code(blocking), Sentence(first_fix, "; ", _override_fix(search, commit))
-    # Nothing rejects the version, so it lacks attestations, was undone, or needs more soak time.
+    # Nothing rejects the version, so it lacks attestations or soak time, or the source has undone its commit.
     if search.requirements.level is EvidenceLevel.ATTESTED and not version.declared:
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
     elif version.ended_at is not None:  # The source has changed or drifted since it settled.

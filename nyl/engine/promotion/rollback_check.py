@@ -45,6 +45,7 @@ def check_rollback(
         message = f"Cannot list the scripts that the rollback runs again: {error.diagnostic.message}"
         plan = Sentence("run ", command("plan", name))
         return (Diagnostic(Code.PROMOTE_RERUN, message, plan, Severity.WARNING, name),)
+    # A path that passes only values leaves the units' declarations, and so the producers that they read, unchanged.
     promotes_source_commit = environment.source.promotion_path == record.path
     if promotes_source_commit:
         problems = Problems()

@@ -85,7 +85,8 @@ class Search(Struct, frozen=True, dict=True):
     """Finds the version to promote for one request.
 
     `states` are the source's versions, newest first. `records` has the target's newest record for each path name.
-    `stages` reads the history of Git and of the environments. Without it, the checks that need those find nothing.
+    `stages` looks up commit ancestry, earlier promotions and the tests of all environments up to the target. If it is
+    None, no version counts as restored or undone, and only its own stored failures reject it.
 
     Use `restored` first, and `find` if that is None. `find` tests each of the `_candidates` for `obstacles`, which
     combines `goes_back`, the `blocking` ones of its `rejections`, the `requirements` and `undone_message`.
@@ -131,17 +132,18 @@ class Search(Struct, frozen=True, dict=True):
             return None
         if last_promotion.rollback and request.selects(last_promotion):
             return last_promotion  # The request repeats the last rollback.
-        # A newer commit is not a rollback, and searching for its record would read all of them.
+        # Stop early for a newer commit. It is no rollback, and the search below would read every record in vain.
         if named_version := self.newest_candidate:
             is_older = self.stages.goes_back(named_version.settled.source_commit, last_promotion.source_commit)
             if is_older is False:  # None means that the commits' ancestry does not decide it
                 return None
-        matching_records = filter(request.selects, self.stages.records(self.path))
+        matching_records = filter(request.selects, self.stages.records(self.path))  # newest first, deployed preferred
         record = next(matching_records, None)
         if record is None:
             return None  # The target has never received this version.
         if record.path != self.path.name:
-            # A removed path may have run beside this one instead of being renamed to it. Its record has other values.
+            # The record is from a path that no longer exists. That may be this path's old name, but also a separate
+            # path with other values. Prefer a record of this version under the present name.
             record = next((each for each in matching_records if each.path == self.path.name), record)
         is_rollback = self.goes_back(record.source_commit, self.states.named(record.state.desired_commit))
         return record if is_rollback else None
@@ -157,12 +159,13 @@ class Search(Struct, frozen=True, dict=True):
             return False  # An interrupted run may have deployed a part of the newer promotion.
         deployment = target.environment_record
         applied_sequence = (deployment.applied_promotion_sequence if deployment else None) or 0
-        records = self.stages.history(self.path)
+        records = self.stages.history(self.path)  # newest first
         running = next((record for record in records if record.sequence <= applied_sequence), None)
         if running is None or running == self.last_promotion:
             return False  # The target has deployed no promotion, or already the newest one.
-        if running.pauses or not is_applied(running, target, environment):
-            return False  # The target runs a rollback or a hotfix.
+        is_rollback_or_hotfix = running.pauses or not is_applied(running, target, environment)
+        if is_rollback_or_hotfix:
+            return False
         return Version.of(running) == Version.of(restored)
 
     def find(self) -> SettledVersion | None:
@@ -183,7 +186,8 @@ class Search(Struct, frozen=True, dict=True):
             return (
                 f"it would move {self.path.to_environment} back from commit {self.last_promotion.source_commit[:12]}",
             )
-        # The rejections include the failed attestations. `missing_evidence` must ignore those, or it would repeat them.
+        # Each failed attestation is described as a rejection. Tell `missing_evidence` to ignore those, so that none is
+        # listed twice. --ignore-attestation is applied by `blocking`.
         already_reported = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
         requirements = replace(self.requirements, ignored=already_reported)
         reasons = [describe_rejection(each, source, commit) for each in self.blocking(self.rejections(version))]
@@ -205,8 +209,8 @@ class Search(Struct, frozen=True, dict=True):
         commit = version.settled.source_commit
         commit_and_values = Version(commit, serialized_values(available_values(self.path, version)))
         from_stages = self.stages.rejections(self.path, commit_and_values, version) if self.stages else ()
-        # `stages` looks up failed tests by source commit. Add each `fail` that is stored with the version's own
-        # receipts, even if it was recorded for another commit, or another deployment of this commit has passed since.
+        # `stages` finds failed tests by source commit, so it misses a `fail` if another deployment of the commit has
+        # passed since, or if it was recorded for another commit. Add those from the version's own stored results.
         source = self.path.from_environment
         already_found = {
             (each.scope, each.name)

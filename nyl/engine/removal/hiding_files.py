@@ -11,8 +11,9 @@ each `Unreadable` file that may still declare the unit, or a *group*: an Environ
 | A *link* | A symlink or a submodule | `CommitFiles.links` |
 
 The unit's `Lineage` says where to look. If commit A declares `db` and its child B deletes it, `newest` is
-`{A: declaration}` and `removals` is `[(A, B)]`. The unit's *recorded commit* is the one that last changed it in the
-state. A parameter `before` has the files of an earlier commit.
+`{A: declaration}` and `removals` is `[(A, B)]`. Two more commits come from nyl's state. The *deployed commit* is that
+of the environment's last reconcile. The unit's *recorded commit* is the one that last changed this unit, and can be
+much older. A parameter `before` has the files of an earlier commit.
 """
 
 import posixpath
@@ -32,7 +33,7 @@ _GROUP = "EnvironmentGroup"
 
 
 class HidingFiles:
-    """Searches the files of `commit`. `deployed` is the source commit of the environment's last reconcile."""
+    """Searches the files of `commit`. `deployed` is the deployed commit."""
 
     def __init__(
         self,
@@ -118,7 +119,8 @@ class HidingFiles:
             # Later commits may have renamed, decoded or deleted those files.
             yield from self._files.encoded_since(before, unit.kind, last.name)
 
-        # A file that was deleted in one commit may return, encrypted and under the same name, in a later one.
+        # The check above misses a `db.yaml` that one commit deletes and a later one adds again, encrypted. Look for
+        # encoded files with that name that have appeared or grown since the deployed commit.
         files_with_same_name = self._files.namesakes(last.file)  # encoded files, in any directory
         if not files_with_same_name:
             return
@@ -142,7 +144,7 @@ class HidingFiles:
     def _may_replace_file(self, link: Unreadable, file: str, before: CommitFiles) -> bool:
         """Return whether a link whose content is unavailable may have taken the place of a file or its directory."""
         path = link.location.file
-        # An old submodule that CI does not check out would otherwise stop every teardown.
+        # A link that existed before replaced nothing. Otherwise, a submodule that CI lacks would stop every teardown.
         if path in before.listing:
             return False
         is_directory_gone = not any(self._files.listing.under(posixpath.dirname(file)))
@@ -199,7 +201,8 @@ class HidingFiles:
                     yield skipped
             yield from self._if_unreadable(group.location.file, before)
             yield from self._files.filtered_declarations(_GROUP, name)
-            # The recorded commit can be much older, and every secret that was added since would count.
+            # The group may have moved into a newly encoded file. Skip this search for the recorded commit, which can be
+            # much older: every secret that was added since would stop the teardown.
             if before.commit == self._deployed:
                 yield from self._files.encoded_since(before, _GROUP, name)
 

@@ -70,7 +70,8 @@ def mark_leaving_units(
 ) -> LifecycleChanges:
     """Mark the recorded units that have left the ownership set as deleting, and those that have returned as active.
 
-    `deletes` is false in a run with --unit, which only restores the units that have returned.
+    `deletes` is false in a run with --unit. It restores the units that have returned, but must not start the deletion
+    of units that it was not asked about.
     """
     transitions: dict[str, LifecycleTransition] = {}
     before: dict[str, DesiredUnit] = {}
@@ -88,7 +89,6 @@ def mark_leaving_units(
         transition = with_successor(transition, _successor_address(ledger, name))
         if transition.change is LifecycleChange.KEPT:
             continue
-        # A run with --unit must not start the deletion of units that it was not asked about.
         may_apply = deletes or transition.change in RETURNS
         if not may_apply:
             continue
@@ -104,7 +104,7 @@ def mark_leaving_units(
 def undo_marks(ledger: Ledger, changes: LifecycleChanges, kept: Set[str]) -> None:
     """Undo `mark_leaving_units`, so that it can be repeated after another writer has changed the state.
 
-    The units in `kept` are not reset, because this run has started them or imported their results.
+    `kept` lists the units whose marks stay, because this run has started them or imported their results.
     """
     changed = changes.moves.keys() | changes.updated
     for name in changed - kept:
@@ -119,8 +119,8 @@ def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedK
     """
     name = document.unit.name
     uid = document.unit.uid
-    # `ledger.desired` has the documents that this run changed. Suppose that one says Retain, and the state Teardown.
-    # Copy Retain to `kinds`, so that it still applies after `undo_marks` has reset the ledger.
+    # Suppose that this run has given the unit Retain in `ledger.desired`, while the state still says Teardown.
+    # `undo_marks` would discard that change, so remember the policy in `kinds` too.
     if uid is not None and name in ledger.desired:
         kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
     updated = kinds.with_policy(document)
@@ -156,21 +156,21 @@ def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
 
 
 def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: RecordedKinds) -> DesiredUnit:
-    """Return a unit's document with the request of `nyl teardown`, whose options are in `intent`.
+    """Return a unit's document with a *request*: the record that a person ran `nyl teardown`, with its options.
 
-    A unit that has a successor is marked as deleting, but gets no request.
+    A unit that has a successor (see `_successor_address`) is marked as deleting, but gets no request.
     """
     recorded = ledger.desired_of(name)
     assert recorded is not None
     document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
-    # Ignore an earlier mark, which would decide the effect in place of the policy and the driver.
+    # For a unit that is already marked, `leaving_effect` would repeat that decision. Decide afresh, without the mark.
     effect = kinds.leaving_effect(replace(document, deletion=None))
     # Under `nyl teardown --all`, a look-alike is always a unit that stays and has the same resources.
     successor = ledger.look_alikes.get(name)
     if successor is None:
         return with_teardown_request(document, intent, effect)
-    # A request would override the successor's protection and destroy its resources. The unit is therefore only marked
-    # as deleting, as if the source had removed it.
+    # A requested teardown proceeds even if the unit has a successor, and would destroy the resources of both. The unit
+    # is therefore only marked as deleting, as if the source had removed it.
     transition = decide_lifecycle(document, declared_kind=None, effect=effect)
     transition = with_successor(transition, successor.address)
     return transition.document or document

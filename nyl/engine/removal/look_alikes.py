@@ -150,7 +150,7 @@ def _successor_name(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> s
     """Return the successor that an earlier run found, or else a former name that is declared again."""
     if leaving.deletion and leaving.deletion.successor:
         return leaving.deletion.successor
-    # Earlier versions of nyl treated a reverted rename as a new unit with the former name.
+    # If `old` was renamed to `db` and back, earlier nyl versions recorded `old` as a new unit, and `db` as leaving.
     return next((old for old in moved_from(leaving.spec) if old in units), None)
 
 

@@ -27,7 +27,8 @@ from nyl.engine.rules.teardown import (
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 
-# A plan's action follows from the unit's deletion policy, unless its status overrides that.
+# A plan's action follows from the unit's deletion policy, unless its status overrides that. With HAS_PRODUCERS, the
+# unit keeps its resources, and stays recorded so that the units that it uses are not torn down.
 _ACTIONS_BY_EFFECT = {
     LeavingEffect.TEARDOWN: Action.TEARDOWN,
     LeavingEffect.RETAIN: Action.RETAIN,
@@ -75,11 +76,11 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     decision = deletions.record.decisions[name]
     document = deletions.record.documents[name]
     effect = deletions.record.effects[name]
-    verdict = _ACTIONS_BY_STATUS.get(decision.status, _ACTIONS_BY_EFFECT[effect])
-    detail = _planned_detail(deletions, name, verdict)
-    report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
-    # The plan shows the action TEARDOWN as if --allow-teardown were given. The row's stop must still say what a plain
-    # reconcile reports: that the option is missing, or that the unit waits for an unfinished teardown (TEARDOWN_WAIT).
+    action = _ACTIONS_BY_STATUS.get(decision.status, _ACTIONS_BY_EFFECT[effect])
+    detail = _planned_detail(deletions, name, action)
+    report = replace(deletions.recorded_report(name, action, detail), reason=_deletion_reason(document, leaving))
+    # The action assumes --allow-teardown, but the stop describes a reconcile without it. It therefore names the missing
+    # option, unless this teardown or a consumer's has started and is still waiting (TEARDOWN_WAIT).
     needed_options = decision.grant
     needs_allow_teardown = needed_options is not None and needed_options.teardown
     if needs_allow_teardown and report.cause is not Cause.TEARDOWN_WAIT:
@@ -87,12 +88,12 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     return report
 
 
-def _planned_detail(deletions: Deletions, name: str, verdict: Action) -> str:
+def _planned_detail(deletions: Deletions, name: str, action: Action) -> str:
     """Explain a plan's row: the options that the deletion needs, or else the reason for its decision."""
     decision = deletions.record.decisions[name]
     document = deletions.record.documents[name]
     detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
-    if verdict is Action.BLOCKED:
+    if action is Action.BLOCKED:
         detail = f"{decision.status.value}, waits for an operator: {detail}"
     if name in deletions.record.unused:
         detail = NEVER_RAN
@@ -126,7 +127,7 @@ def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> li
     options: list[str] = []
     if _is_used_only_in_own_environment(decision):
         options.append("--allow-dependents")
-    would_be_incomplete = bool(document.readiness)
+    would_be_incomplete = bool(document.readiness)  # `readiness` lists why a teardown would leave resources behind
     if would_be_incomplete and not is_in_progress(document):
         options.append("--allow-incomplete")
     return options
@@ -148,7 +149,7 @@ def _because_clauses(decision: TeardownDecision, document: DesiredUnit) -> str:
     text = ""
     if is_used_only_here:
         text += f", because it is {decision.reason}"
-    if document.readiness:  # the reasons that the teardown would be incomplete
+    if document.readiness:
         text += f", because {'; '.join(document.readiness)}"
     if is_used and not is_used_only_here:
         text += f"; starts once it is no longer {decision.reason}"

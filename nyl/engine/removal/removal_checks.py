@@ -129,13 +129,13 @@ def _can_be_spared(prepared: PreparedEnvironment, ledger: Ledger, document: Desi
     name = document.unit.name
     observed = ledger.observed_of(name)
     stored = ledger.desired_of(name)
-    # A tombstone gets here only if it was spared before, and the source commit has removed it since.
+    # `_leaving_units` passes on a tombstone only if the source commit has removed it, so it is not spared again.
     if stored is not None and is_tombstone(stored):
         return False
     # A retained unit is kept anyway, and one that never started has nothing to lose.
     if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
         return False
-    # A run at this commit has already decided to delete the unit, and deciding again would deepen a shallow clone.
+    # A run at this commit has already marked the unit as deleting. Deciding again would fetch history for nothing.
     is_already_decided = document.deletion is not None and deployed_commit(ledger) == prepared.source.commit
     return not is_already_decided
 
@@ -143,7 +143,8 @@ def _can_be_spared(prepared: PreparedEnvironment, ledger: Ledger, document: Desi
 def _last_declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:
     """Return the last deployed commit that is known to have declared a leaving unit."""
     last_run = ledger.snapshot.environment_record
-    # Prefer the deployed commit. The recorded one is from the unit's last change, and may precede a reverted removal.
+    # Prefer the deployed commit if it had the unit. Suppose that the unit was removed after its recorded commit, and
+    # restored unchanged. Compared with the recorded commit, that old removal could look like a current one.
     if last_run is not None and document.deletion is None and document.unit.name in last_run.ownership:
         return last_run.source_commit
     return document.source_commit

@@ -7,8 +7,9 @@ Teardown, but the resources must be kept. `deletion_policies` therefore searches
   that is the only entry.
 * `removals` is `[(A, B)]`.
 
-Retain wins, unless a commit that has *inherited* it changes it. Such a commit descends from the one with Retain, or
-their merge base has Retain too. An old branch that never had the Retain therefore cannot remove it.
+If the newest declarations and the state disagree, Retain wins. The exception is a commit that *inherited* the Retain
+and then changed it: it descends from the commit with Retain, or their merge base has Retain too. An old branch that
+never had the Retain therefore cannot remove it.
 
 `document` is the unit's desired state, and a *declaration* is its YAML in a commit.
 """
@@ -137,19 +138,19 @@ class RemovalEvidence:
         former = replace(document.unit, name=name)
         lineage = self._history.lineage(former, self._commit) or Lineage()
         for commit, declaration in lineage.newest.items():
-            # The search follows renames, so it also finds `db` itself, or another unit that was renamed from `old`. A
-            # commit that still declares `db` has not reverted the rename.
+            # A search for `old` follows renames, so it may find a declaration with another name. That is no revert if
+            # the commit still declares `db`.
             has_other_name = declaration.name != name
             is_still_renamed = has_other_name and self._history.selected(document.unit, commit) is not None
             if is_still_renamed:
                 continue
-            # If the commit of the rename (A) also declared the name next to `db`, no revert has restored it.
+            # If the recorded commit (A) already declared that name next to `db`, it belongs to another unit.
             is_separate_unit = self._recorded_commit_declares(document, name) or self._recorded_commit_declares(
                 document, declaration.name
             )
             if is_separate_unit:
                 continue
-            # A Retain from before the rename may have been removed on purpose since.
+            # A commit before A has the original `old`, not a restored one. A may have removed its Retain on purpose.
             precedes_rename = self._history.merge_base(document.source_commit, commit) == commit
             if not precedes_rename:
                 yield commit, declaration

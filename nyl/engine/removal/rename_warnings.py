@@ -6,8 +6,8 @@ Suppose that a commit renames `db` to `database` without `movedFrom`. To nyl, `d
 2. Other warnings say that the teardown of `db` is pending, and that `db` owns a resource which `database` claims. Their
    fixes would compete with that advice, so `with_rename_fixes` replaces them.
 
-`twins.py` has already found the pair, and `ledger.look_alikes` maps `db` to `database`. `moved_warning` builds
-NYL-UNIT-MOVED from such an entry.
+`ledger.look_alikes` already maps `db` (`old`) to its *look-alike* `database` (`new`). A *twin* is a look-alike of a
+script, whose resources the script's teardown would delete. `moved_warning` builds NYL-UNIT-MOVED from such an entry.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -112,7 +112,7 @@ def _with_fix_of_one_rename(
     ledger: Ledger, diagnostics: list[Diagnostic], old: str, warning: Diagnostic
 ) -> list[Diagnostic]:
     """Copy the fix of one NYL-UNIT-MOVED `warning` to the diagnostics that the same rename causes."""
-    # After a move to another environment, the warning is about the old unit, so `new` equals `old`.
+    # The warning is normally about the new unit. After a move to another environment, it is about `old` instead.
     new = str(warning.unit)
     # Once the new unit has run, both warnings advise `nyl state forget`. The pending teardown keeps its own fix, which
     # also says what to do if the two units are unrelated.
@@ -134,11 +134,11 @@ def _is_too_late_to_rename(ledger: Ledger, diagnostics: Sequence[Diagnostic], ol
 
     The new unit has then run with the same resources, and the warning about the pending teardown lists the choices.
     """
-    new = ledger.look_alikes[old]
-    is_in_this_environment = new.environment is None
-    has_run_here = is_in_this_environment and _has_run(ledger, new.unit.name)
+    match = ledger.look_alikes[old]
+    is_in_this_environment = match.environment is None
+    has_run_here = is_in_this_environment and _has_run(ledger, match.unit.name)
     is_pending = any(each.unit == old and each.code is Code.TEARDOWN_PENDING for each in diagnostics)
-    return new.shares_resources and has_run_here and is_pending
+    return match.shares_resources and has_run_here and is_pending
 
 
 def _caused_by_rename(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: str, new: str) -> list[Diagnostic]:

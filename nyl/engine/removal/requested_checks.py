@@ -1,13 +1,13 @@
 """Find the declarations that protect a unit from `nyl teardown`, which deploys no commit of its own.
 
 Suppose that `main` has just given `db` Retain, and a person runs `nyl teardown --all` in an outdated checkout. `db`
-must survive, so `check_decommission` reads the deletion policies from several commits. A Retain in any of them counts:
+must survive that *decommission*, so `check_decommission` looks for a Retain in each of these commits:
 
 | Commit | It is read |
 | --- | --- |
 | The source commit that a reconcile would use, or that of --source | If it is available |
 | The tip of its branch | If that is newer, the branch is protected, and there is no --source |
-| The environment's last reconciled commit | Unless one of the above contains it and may be deployed |
+| The environment's last reconciled commit | Unless the source commit is deployable, and it or the tip contains it |
 | The checkout | Unless the source commit's history has the same Retain |
 
 `current_commits` makes a similar choice for the exclusions of Terragrunt, which also stop `nyl teardown --unit`.
@@ -101,13 +101,13 @@ def _retained_outside_source(
 ) -> set[str]:
     """Return the units with Retain in the checkout, and those that a hotfix lacks but a deployable branch retains."""
     retained = set(retained_in_checkout(workspace, environment, source, documents))
-    spared = [document.unit for document in documents if spared_since(document)]
-    if not spared:
+    missing_from_hotfix = [document.unit for document in documents if spared_since(document)]
+    if not missing_from_hotfix:
         return retained
     history = DeclarationHistory(workspace, environment)
     # The hotfix branched off before such a unit was added, so its newest declaration is on another branch.
     for tip in filter(workspace.has_project_at, allowed_tips(workspace, environment)):
-        for unit in spared:
+        for unit in missing_from_hotfix:
             declarations = history.under_any_name(unit, [unit.name], tip)
             if any(each.policy is DeletionPolicy.RETAIN for each in declarations):
                 retained.add(unit.name)
@@ -129,7 +129,7 @@ def _commits_for_teardown_all(
         return commits
     if not remote.has_commit(deployed):
         return commits
-    # The deployed commit may have a Retain. Only an allowed descendant of that commit can have removed it on purpose.
+    # The deployed commit may have a Retain. Only a deployable descendant can have removed that on purpose.
     if source.is_allowed and any(search_history(remote.refs, deployed, [tip]) for tip in commits):
         return commits
     return [*commits, deployed]

@@ -71,15 +71,14 @@ class Deletions(Struct, frozen=True, dict=True):
     """The units outside the ownership set at the end of a run, or of a plan's dry run.
 
     For example, a run finds that `db` has left (`settlement`), decides to tear it down (`record`), performs the
-    teardown (`outcome`), and deletes its documents (`ledger`).
+    teardown (`outcome`), and deletes its documents (`ledger`). `ledger.takeover` has what dead runs did before.
 
-    The row of a dropped unit is therefore built from copies of its documents. `record` keeps the last ones. Those from
-    before the run are in `settlement.before` (desired) and `before` (observed).
+    The ledger no longer has a dropped unit, so its row is built from the copies of its documents in the other fields.
     """
 
     ledger: Ledger
     settlement: LifecycleChanges = field(default_factory=lambda: LifecycleChanges({}))
-    """The ownership set (`owned`), and the units that this run found to have left it or returned (`moves`)."""
+    """The ownership set (`owned`), the units that left or returned (`moves`), and their old documents (`before`)."""
     record: TeardownRecord = field(default_factory=TeardownRecord)
     """Each leaving unit's decision, its last documents, and its `effects` entry: teardown, retain or release."""
     outcome: RunOutcome = field(default_factory=RunOutcome)
@@ -145,7 +144,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     @cached_property
     def has_planned_teardown(self) -> bool:
-        """Whether a teardown that has a plan waits for --allow-teardown."""
+        """Whether a teardown waits for --allow-teardown, and its driver reports a change digest."""
         grants = (decision.grant for decision in self.record.decisions.values())
         return any(grant.teardown and grant.has_plan for grant in grants if grant is not None)
 
@@ -236,16 +235,16 @@ class Deletions(Struct, frozen=True, dict=True):
         condition = observed.condition if observed else None
         if verdict is Result.FAILED and condition is not None:
             return replace(report, category=condition.category, retryable=condition.retryable)
-        # The exit code of a pending approval would hide that an earlier attempt has unknown effects.
+        # Exit as uncertain, not as awaiting approval, which would hide that an earlier attempt has unknown effects.
         if status is TeardownStatus.UNAPPROVED and is_uncertain(observed):
             return replace(report, exit=Exit.UNCERTAIN)
         return report
 
     def _finished_row(self, ended: Ended, decision: TeardownDecision) -> UnitReport:
         """Report a teardown that this run started."""
-        # The decision is UNCERTAIN only if the teardown is not safe to repeat. Otherwise the next run recovers it.
-        needs_recovery = decision.status is TeardownStatus.UNCERTAIN
-        report = finished_report(ended, ended.started.document.unit.kind, recovers=not needs_recovery)
+        # The next run repeats an interrupted teardown, unless that is unsafe. The decision's status is then UNCERTAIN.
+        needs_operator = decision.status is TeardownStatus.UNCERTAIN
+        report = finished_report(ended, ended.started.document.unit.kind, recovers=not needs_operator)
         if isinstance(ended.outcome, Removed):
             report = replace(report, detail=ended.error or ended.outcome.incomplete)
         # The failed teardown destroyed nothing, so the next run may try again without `nyl recover`.

@@ -73,7 +73,7 @@ class TeardownRecord(Struct):
         return self.effects.get(document.unit.name) or kinds.leaving_effect(document)
 
     def note_end(self, name: str, ended: Checkpoint) -> None:
-        """Record the details of a completed teardown."""
+        """Copy the details of a completed teardown from its checkpoint, `ended`."""
         if ended.confirmed:
             self.confirmed[name] = ended.confirmed
         if ended.incomplete:
@@ -182,7 +182,7 @@ def _wait_record(facts: RunFacts, outcome: Waiting, previous: TeardownWait | Non
     """Return the record of a teardown that continues in a later run. `previous` is from an earlier run."""
     if previous is None:
         return TeardownWait(facts.run, now, outcome.reason, outcome.progress)
-    # A new record would name this run, and so cause a state commit although nothing has changed.
+    # Keep the old record if nothing has changed. A new one would name this run, and so cause a state commit.
     if (previous.reason, previous.progress) == (outcome.reason, outcome.progress):
         return previous
     return TeardownWait(facts.run, previous.since, outcome.reason, outcome.progress)

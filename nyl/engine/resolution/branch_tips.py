@@ -3,7 +3,7 @@
 Suppose that the job of commit 1 starts after commit 2 was pushed to `main`. `newer_tip` returns commit 2, so that
 `engine/run/newer_tip.py` can stop the job if commit 2 reverts what it would deploy.
 
-`as_of` is a commit of nyl's state. A tip that was fetched before that commit was read is fetched again.
+`as_of` is the commit of nyl's state that the job has read. A tip fetched before that read is fetched again.
 """
 
 from nyl.engine.prepare.environment import PreparedEnvironment

@@ -46,8 +46,8 @@ def load_ledger(
 ) -> Ledger:
     """Return a ledger with the results of dead runs, and with the renames that `units` declare in `movedFrom`.
 
-    `history` finds further renames in the source's history. Whether a receipt still applies can depend on the unit's
-    current execution key, which the resolver computes later. Such results stay in `ledger.takeover` until then.
+    `history` finds further renames in the source's history. A dead run's receipt may be for inputs that have changed
+    since. It therefore stays in `ledger.takeover` until the resolver has computed the unit's current execution key.
 
     Raises NYL-RUN-FOREIGN for a dead run of another state, and NYL-MOVE-INVALID. With `skips_invalid_renames`, an
     invalid rename causes all renames to be ignored instead.
@@ -171,8 +171,8 @@ def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
     has_read_latest_state = record.read_observed == snapshot.observed_commit
     if has_read_latest_state:
         return True
-    # An offline rollback (--local and --source) reads an old state if its clone is outdated. The rollback is in effect
-    # anyway, until later runs have deployed all of its units again.
+    # Having read an older state usually means that the run is outdated. An offline rollback (--local and --source) is
+    # the exception: only its clone was old. It stays in effect until later runs have deployed all of its units again.
     used_source_option = record.chosen_by is not None
     if record.local and used_source_option:
         return any(not has_later_receipt(snapshot.observed.get(unit), record.run) for unit in ref.desired)
@@ -183,10 +183,9 @@ def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
 def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:
     """Read the state, and make sure that it lacks no results of a dead run. The lease is not kept.
 
-    Use this in a command that does other work before it writes.
-
-    If a dead run is not imported yet, this calls `take` to request the lease. That request waits until another command
-    has imported the run, or raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED. A run that may still be alive is ignored.
+    Use this in a command that does other work before it writes. If a dead run is not imported yet, `take` requests the
+    lease, only for the check that this involves: it waits until another command has imported the run, or raises
+    NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED. A run that may still be alive is ignored.
     """
     snapshot = store.read()
     availability = assess_lease(snapshot.lease, snapshot.runs, now)

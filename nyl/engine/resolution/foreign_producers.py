@@ -56,7 +56,7 @@ class ForeignProducers(Struct, dict=True):
     """The outcomes of the environments that come earlier in this invocation."""
     source: Source | None = None
     """The commit that the consumer deploys, and from which the producers' addresses come. The default is HEAD."""
-    _recorded_states: dict[str, RecordedNames | NylError] = {}
+    _states_with_names: dict[str, RecordedNames | NylError] = {}
     _next_deployments: dict[str, RenderedEnvironment | None] = {}
 
     def __call__(self, address: UnitAddress) -> ProducerReceipt | Unavailable:
@@ -68,7 +68,7 @@ class ForeignProducers(Struct, dict=True):
             return Unavailable(outcome.failure)
         if environment not in self.environments:
             return self._unknown_environment(address)
-        recorded = self._recorded_state(environment)
+        recorded = self._state_with_names(environment)
         if isinstance(recorded, RecordedNames):
             return self._find_in_state(environment, recorded, address, outcome)
         obstacle = outcome.obstacle(address.unit)
@@ -97,7 +97,7 @@ class ForeignProducers(Struct, dict=True):
         for other in self._environments_not_in_source:
             if other == name:
                 continue
-            recorded = self._recorded_state(other)
+            recorded = self._state_with_names(other)
             if isinstance(recorded, RecordedNames) and name in recorded.environment_names:
                 renamed_states.append(recorded.state)
         if not renamed_states:
@@ -110,7 +110,7 @@ class ForeignProducers(Struct, dict=True):
         name = address.environment or ""
         fix = Clauses(f"deploy a commit that does not use {address}, or declare {name} again")
         for other in self._environments_not_in_source:
-            error = self._recorded_state(other)
+            error = self._state_with_names(other)
             if not isinstance(error, NylError):
                 continue
             # `other` may be the renamed environment, in which case the producer exists but cannot be read now.
@@ -128,18 +128,18 @@ class ForeignProducers(Struct, dict=True):
         Suppose that `net` was renamed to `lan`, and the consumer still reads `net`. Once the rename is deployed, the
         record of `lan` lists that former name. If no record matches, the `movedFrom` of the declared units is tried.
         """
-        name_in_records = recorded.find(address.unit, self._source)
-        stored_name = name_in_records or self._name_via_moved_from(recorded, address.unit)
+        name_from_state = recorded.find(address.unit, self._source)
+        stored_name = name_from_state or self._name_via_moved_from(recorded, address.unit)
         document = recorded.state.desired.get(stored_name)
         if document is None:
             moved = self._follow_move(recorded, address.unit)
             if moved is not None:
                 return moved
-        # If this command has already deployed or planned the producer's environment, its `outcome` can make the
-        # consumer wait. It may list a renamed producer under either name.
-        obstacle = outcome.obstacle(name_in_records or address.unit) or outcome.obstacle(stored_name)
+        # This command may have just deployed or planned the producer's environment. `outcome.obstacle` then says why
+        # the producer is not ready, as when it failed. A renamed producer may be listed under either name.
+        obstacle = outcome.obstacle(name_from_state or address.unit) or outcome.obstacle(stored_name)
         if obstacle is not None:
-            # Ignore the obstacle of a removed unit, which is its pending teardown. Its receipt may still be readable.
+            # A removed unit is listed only because its teardown is pending. Its receipt may still be readable.
             is_removed = document is not None and self._has_left_for_good(document)
             if not is_removed:
                 return Unavailable(obstacle, is_selected=True)
@@ -180,7 +180,7 @@ class ForeignProducers(Struct, dict=True):
         """
         destination_first = sorted(self.environments, key=lambda name: name != former.moved_to)
         for environment in destination_first:
-            recorded = self._recorded_state(environment)
+            recorded = self._state_with_names(environment)
             if isinstance(recorded, NylError):
                 # An unreadable destination does not show that the unit is gone.
                 if environment == former.moved_to:
@@ -198,7 +198,7 @@ class ForeignProducers(Struct, dict=True):
         for former in reversed(former_units(recorded.state)):
             if former.moved_to is None or unit not in former.names:
                 continue
-            # If the consumer's commit already contains the move, its reference does not mean the moved unit.
+            # A commit that contains the move would use the new address, so the old one must mean another unit.
             with suppress(NylError):
                 if search_history(refs, former.removed_at, [self._source.tip]):
                     return None
@@ -262,6 +262,7 @@ class ForeignProducers(Struct, dict=True):
         return producer
 
     def _with_retest_facts(self, producer: ProducerReceipt, document: DesiredUnit | None) -> ProducerReceipt:
+        """Add how to repeat the producer's tests, if it declares any, for the advice to a consumer that awaits them."""
         if document is None or not producer.declared:
             return producer
         workspace = self.states.workspace
@@ -299,7 +300,7 @@ class ForeignProducers(Struct, dict=True):
         """Explain a value that a receipt lacks. Return None if the producer's next deployment may provide it."""
         address = UnitAddress(producer.provenance.unit, producer.provenance.environment)
         environment = self._present_environment_name(address)
-        recorded = self._recorded_state(environment)
+        recorded = self._state_with_names(environment)
         next_deployment = self._next_deployment(environment)
         assert isinstance(recorded, RecordedNames)
         document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
@@ -325,15 +326,15 @@ class ForeignProducers(Struct, dict=True):
             self._next_deployments[environment] = invocation.rendered.get(environment)
         return self._next_deployments[environment]
 
-    def _recorded_state(self, environment: str) -> RecordedNames | NylError:
+    def _state_with_names(self, environment: str) -> RecordedNames | NylError:
         """Return an environment's state with the names of its units, or the error from reading it."""
-        if environment not in self._recorded_states:
+        if environment not in self._states_with_names:
             try:
                 _, state = self.states.read(self.environments[environment])
-                self._recorded_states[environment] = RecordedNames(state, self.states.workspace)
+                self._states_with_names[environment] = RecordedNames(state, self.states.workspace)
             except NylError as error:
-                self._recorded_states[environment] = error
-        return self._recorded_states[environment]
+                self._states_with_names[environment] = error
+        return self._states_with_names[environment]
 
 
 def _has_kind(unit: RenderedUnit, document: DesiredUnit) -> bool:

@@ -55,8 +55,8 @@ class Forks:
         self._store = store
         self._ledger = ledger
         self._source_commit = source.commit
-        # --worktree deploys a *snapshot*, a commit without parents. Its history is that of its `base`, the commit that
-        # was checked out, which is None in a repository without commits.
+        # --worktree deploys a *worktree snapshot*, a commit without parents. Its history is that of its `base`: the
+        # commit that was checked out, or None in a repository without commits.
         self._tip_for_history = source.snapshot.base if source.snapshot else source.commit
         self._versions = UnitVersions(workspace, prepared.name, environment_names(ledger.snapshot.record))
         self._fork = cache(self._find_fork)
@@ -129,8 +129,9 @@ class Forks:
         remote = SourceRemote(self._workspace).refs
         is_source_ancestor_of = partial(precedes, self._workspace.repository, remote, source, refs=())
         is_source_older = is_source_ancestor_of(recorded)
-        # Step 1 cannot recognize a snapshot that a shallow clone lacks. Try again, and repeat the question for its
-        # base. `precedes` comes first, because a commit whose parents it has found is no snapshot and needs no fetch.
+        # `recorded` may still be a worktree snapshot: step 1 cannot tell if a shallow clone lacks the commit. Ask
+        # again, now with a fetch, and compare its base instead. This comes after `precedes` to save that fetch: if
+        # `precedes` has found the commit's parents, it is no snapshot.
         recorded_or_base = self._store.access.base_commit(recorded, fetch=True)
         is_worktree_snapshot = recorded_or_base != recorded
         if is_worktree_snapshot:
@@ -170,6 +171,7 @@ class Forks:
         # The recorded version cannot be read, so nothing shows that the source has it.
         if not unit_and_producers:
             return False
+        # `missing_changes` lists what changed from the first commit to the second, and is absent from the third.
         commits = (base, recorded, self._source_commit)
         # A unit with undeclared inputs, such as a `fingerprint` command, may read any file. Compare all files then.
         if any(versions.has_undeclared_inputs(each, recorded) for each in unit_and_producers):

@@ -8,7 +8,7 @@ the clone and to a file. `restore_saved_runs` later pushes the copies in the clo
 | Is not imported yet | That ref with the saved results that it lacks (`_merged_with_remote`) |
 | Was already imported, which made `db` uncertain | Only the results that the state still needs (`_late_results`) |
 
-A `RunRef` has a run's `record`, and by unit, its start records (`desired`) and its results (`checkpoints`).
+A `RunRef` has facts about the run (`record`), and by unit, its start records (`desired`) and results (`checkpoints`).
 """
 
 from collections.abc import Collection
@@ -181,8 +181,8 @@ def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot)
         for unit, checkpoint in saved_ref.checkpoints.items()
         if _is_result_needed(unit, saved_ref, snapshot, has_changed=unit in changed_units)
     }
-    # Importing such a result stores it as "evidence", which `nyl recover` can accept. If all of them are stored
-    # already, there is nothing to push.
+    # The next run keeps these results in `snapshot.evidence`, from which `nyl recover --accept` can adopt them. If all
+    # of them are there already, there is nothing to push.
     evidence = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
     if all(unit in evidence for unit in checkpoints):
         return None
@@ -194,12 +194,12 @@ def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot)
 def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
     """Return whether the state needs a unit's saved result, which the import of its run did not have.
 
-    `has_changed` is whether the unit's observed record differs from the record that the saved run read. A result is
-    needed in two cases:
+    `has_changed` is whether the unit's observed state has changed since the saved run read it. A result is needed in
+    two cases:
 
-    * The record is unchanged, as after an operator has allowed a retry of the uncertain unit. The result must be a
-      success with the inputs that are desired now.
-    * The record has changed, and says that this execution, or one with the same inputs, is uncertain.
+    * It has not changed, as when the import made the unit uncertain and `nyl recover --retry` then cleared that. The
+      result must be a success with the inputs that are desired now.
+    * It has changed, and says that this execution, or one with the same inputs, is uncertain.
     """
     saved_result = saved_ref.checkpoints[unit].observed
     start_record = saved_ref.desired.get(unit)

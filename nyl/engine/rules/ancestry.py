@@ -58,7 +58,7 @@ class PendingWork(Struct, frozen=True):
 
 
 class TipUnits(Struct, frozen=True):
-    """The units that the tip declares, or that a former tip declares if it is newer than the source commit."""
+    """The units that a commit after the source commit declares. That is usually the tip."""
 
     kinds: Mapping[str, Kind]
     former_names: Set[str] = frozenset()

@@ -125,7 +125,7 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
         return None
     # The approval covers the inputs, but has no digest. That is enough, unless `nyl exec` or the policy requires one.
     if subject.repaired:
-        return need  # For a repaired unit, the caller passes a `need` that asks for the digest.
+        return need  # After `nyl exec`, the caller's `need` is the stop that asks for a digest.
     if subject.policy is not None and subject.policy.require_digest:
         text = "its approval must include the digest of a reviewed change (requireDigest: true)"
         return approval_stop(Cause.DIGEST_REQUIRED, text)

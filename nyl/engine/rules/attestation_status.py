@@ -3,8 +3,8 @@
 If `smoke` declares `qa`, and `web` has run since it passed, `unit_attestation_reports` returns `qa` as pending,
 "because web ran after its pass". `environment_attestation_reports` does the same for an environment's attestations.
 
-A stored result counts only for its *subject*: the unit's receipt, or all the receipts of the environment. A unit's
-driver reports its results, except for the *external* ones, which `nyl attest` records.
+A `document` stores results. They count only for its *subject*: the unit's receipt, or all receipts of the environment.
+A unit's driver reports its results, except for the *external* ones, which `nyl attest` records.
 """
 
 from collections.abc import Collection, Iterable, Mapping

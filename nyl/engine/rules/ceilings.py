@@ -24,7 +24,7 @@ from nyl.core.pointers import field_path, with_parents
 from nyl.core.text import enumerated
 from nyl.units.outcomes import NO_VALUE, UNKNOWN_VALUE, Planned, ResourceAction, ResourceChange, ResourceValues
 
-_IN_PLACE = (ResourceAction.CREATE, ResourceAction.UPDATE)
+_CREATE_OR_UPDATE = (ResourceAction.CREATE, ResourceAction.UPDATE)
 _NEW_OBJECT = (ResourceAction.CREATE, ResourceAction.REPLACE)
 
 
@@ -83,7 +83,8 @@ def has_reviewed_digest(planned: Planned, ceiling: Ceiling) -> bool:
     """Return whether a plan is exactly the reviewed one."""
     if ceiling.digest is None:
         return False
-    # Earlier versions of nyl wrote digests that do not depend on the execution key, so also try adding the key.
+    # An earlier nyl version may have made the review. Its digest may lack the execution key, so also try adding that.
+    # `former_digest` is the digest that an earlier version prints for the fresh plan.
     reviewed_digests = {ceiling.digest, keyed_digest(ceiling.digest, ceiling.key)}
     return not reviewed_digests.isdisjoint((planned.digest, planned.former_digest))
 
@@ -91,7 +92,7 @@ def has_reviewed_digest(planned: Planned, ceiling: Ceiling) -> bool:
 def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceiling) -> str:
     """Describe the changes that were not reviewed, in a plan whose values are not compared."""
     if ceiling.ignores_updates:
-        changes = [change for change in changes if not _is_in_place(change)]
+        changes = [change for change in changes if not _creates_or_updates(change)]
     if added := describe_extra_changes(changes, ceiling.resources or ()):
         return f"it would also {added}"
     # The plan lacks the reviewed digest, so the values of a remaining change may differ.
@@ -136,10 +137,10 @@ def altered_attributes(planned: Planned, ceiling: Ceiling, reviewed: ResourceVal
 def differing_attributes(planned: Planned, ceiling: Ceiling) -> tuple[str, ...]:
     """Name the attributes whose new values differ from those in the plan file, such as `aws_instance.web.ami`.
 
-    Reports shorten the list, so an attribute's repetitions come last. Otherwise, the build times of many functions
-    could hide a changed image.
+    Reports show only the start of the list. Suppose that 20 functions have a new build time, and one has a new image.
+    So that the image is shown, each attribute's first occurrence comes before any repetition.
     """
-    if not planned.outline:
+    if not planned.outline:  # the plan's digest covers no values
         return ()
     occurrences = Counter[str]()
     attributes = []
@@ -168,7 +169,7 @@ def _reviewed_changes(planned: Planned, ceiling: Ceiling) -> Iterator[ResourceCh
     created = _created_addresses(ceiling)
     for change in planned.resources or ():
         was_reviewed_as_new = change.address in created and not _has_masked_address(change)
-        if change in reviewed_actions or (_is_in_place(change) and was_reviewed_as_new):
+        if change in reviewed_actions or (_creates_or_updates(change) and was_reviewed_as_new):
             yield change
 
 
@@ -176,9 +177,9 @@ def _created_addresses(ceiling: Ceiling) -> set[str]:
     return {change.address for change in ceiling.resources or () if change.action in _NEW_OBJECT}
 
 
-def _is_in_place(change: ResourceChange) -> bool:
+def _creates_or_updates(change: ResourceChange) -> bool:
     """Return whether a change is a creation, an update, or a routine replacement, which counts as an update."""
-    return change.action in _IN_PLACE or change.routine
+    return change.action in _CREATE_OR_UPDATE or change.routine
 
 
 def _has_masked_address(change: ResourceChange) -> bool:

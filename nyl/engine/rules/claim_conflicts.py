@@ -76,11 +76,8 @@ def execution_error(
     in_preview: bool = False,
     declared: Declarations | None = None,
 ) -> NylError | None:
-    """Reject an execution on a resource that another unit owns.
-
-    `declared` has the declarations at the source commit.
-    """
-    # A unit that already applied these resources is not blocked by one that has only reserved them.
+    """Reject an execution on a resource that another unit owns. `declared` is from the source commit."""
+    # A unit that has already applied these resources is blocked only by an owner that has had resources too.
     has_applied_all_wanted = unit.applied and wanted.keys() <= established(unit.claims).keys()
     if has_applied_all_wanted:
         owners = filter(_has_had_resources, owners)
@@ -162,17 +159,17 @@ def successor_error(
 def _find_successor(
     leaving: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
 ) -> Claimant | None:
-    """Return the first of the `unproven_units` that resembles the leaving one, or whose claims may be the same."""
+    """Return the first new unit without resources that resembles the leaving one, or may have the same claims."""
     owners = list(owners)
     leaving_sources = before.get(leaving.declaration, leaving).sources
-    denied_a_claim = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
+    refused_units = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
     for unit in unproven_units(leaving, before, declared, owners):
-        # The name counts only for a unit with a source directory, such as a module that moves to another environment.
+        # A module that moves to another environment keeps its name. Without a source directory, a name shows nothing.
         has_same_name = unit.sources and unit.name == leaving.name
         has_same_source = unit.sources & leaving_sources
         # Either the new unit's claims are only known at run time, or it was refused a resource that another unit owns.
         # In both cases, it may want the leaving unit's resources.
-        may_have_same_claims = unit.claims is None or unit.declaration in denied_a_claim
+        may_have_same_claims = unit.claims is None or unit.declaration in refused_units
         if has_same_name or has_same_source or may_have_same_claims:
             return unit
     return None

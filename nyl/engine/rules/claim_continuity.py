@@ -19,7 +19,7 @@ def continuity_error(unit: Claimant, found: Claims) -> NylError | None:
         return None
     if error := _older_copy_error(unit, found):
         return error
-    expected = established(unit.claims)
+    expected = established(unit.claims)  # the claims on resources that are known to have existed
     # An older nyl release applied the unit without recording claims. Its configured resources must at least exist.
     if unit.claims is None and unit.applied:
         expected = dict.fromkeys(found, None)

@@ -50,7 +50,7 @@ class DeadRunEntry(Struct, frozen=True):
     is_local: bool = False
     """Whether the run used --local. It held no lease on the remote, so its order among the remote's runs is unknown."""
     attempted_keys: frozenset[str] = frozenset()
-    """The execution keys of later --local attempts, which knew this result and failed before their first effect."""
+    """The keys with which later --local runs tried to replace this result, but failed before changing anything."""
 
     @property
     def work(self) -> Work:
@@ -94,7 +94,7 @@ def inherited_entries(runs: Mapping[str, RunRef], breaks: Iterable[Break]) -> di
 
 def sort_runs(runs: Mapping[str, RunRef]) -> list[str]:
     """Sort runs oldest first, placing each after the runs that it took over from."""
-    # `after` lists the runs that a run took over from. Its length orders the runs without relying on any clock.
+    # `after` lists the dead runs that a run took over from, so a later run has a longer list. This needs no clock.
     return sorted(runs, key=lambda run: (len(runs[run].record.after), run))
 
 
@@ -125,7 +125,7 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
         wait = checkpoint.observed.teardown
         checkpoint = None
     if document is not None and checkpoint is not None and checkpoint.is_unstarted_teardown:
-        document = mark_pending(document)
+        document = mark_pending(document)  # The teardown failed before it destroyed anything, so it has not started.
     return DeadRunEntry(
         unit=unit,
         run=run,
@@ -163,7 +163,7 @@ def _with_newer_entry(entries: tuple[DeadRunEntry, ...], entry: DeadRunEntry) ->
 
 
 def _with_repair_of(newer: DeadRunEntry, entry: DeadRunEntry) -> DeadRunEntry:
-    """Copy a newer entry's repair. After `nyl exec --local`, that entry has both the repair and the last failure."""
+    """Return `entry` with the `repair` of the omitted `newer` entry: its record that `nyl exec` changed the unit."""
     repair = newer.checkpoint.observed.repair if newer.checkpoint else None
     if repair is None or entry.checkpoint is None:
         return entry
