@@ -62,7 +62,7 @@ def secrets_provider(
         # The file or command depends on the environment, but none is selected, as in `nyl render`. Provide no secrets
         # instead of failing, because Helm may be able to download a chart with its own credentials.
         source = "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
-        return _ReadOnce(dict, source)
+        return _ReadOnce(read=dict, source=source)  # `dict()` is an empty mapping
     if config.provider is SecretsProviderKind.COMMAND:
         return _ReadOnce(lambda: read_command(config.command, run), f"the output of {config.command[0]}")
     name = config.file or ""

@@ -4,7 +4,7 @@
     full   nyl reconcile -e dev ... --no-destroy --approve db=DIGEST
 
 The full command applies the whole plan, and is always suggested. The safe one stops before each deletion. It comes
-first if the two differ, but only for a rollback or an outdated clone.
+first if the two differ, but only for a rollback or an *outdated clone*, whose Terraform state may be behind.
 
 A `section` is one environment's report, and a unit has a `forecast` if its plan is provisional.
 """
@@ -24,13 +24,13 @@ _NO_DESTROY = "--no-destroy"
 
 
 def apply_advice(sections: Sequence[EnvironmentReport], command: str, line: str) -> str:
-    """Complete `line`, such as `nyl reconcile -e dev`, with options. `command` is its subcommand."""
+    """Return the advice to run `line`, such as `nyl reconcile -e dev`, with options. `command` is then "reconcile"."""
     destruction_options = list(_destruction_options(sections, command))
     full_line = " ".join([line, *destruction_options])
     full_approvals = list(_approvals(sections, approval_argument))
     if _NO_DESTROY not in destruction_options:
         return _single_command_advice(full_line, full_approvals)
-    # --no-destroy also stops the deletions that the plan shows, so these need approvals.
+    # --no-destroy is there to stop deletions that the plan does not show. It stops the shown ones too, so approve them.
     full_approvals += _approvals(sections, _deletion_approval)
     safe_line = f"{line} {_NO_DESTROY}"
     safe_approvals = list(_approvals(sections, _approval_without_deletions))

@@ -75,7 +75,7 @@ def policies_text(unit: UnitReport) -> str:
 
 
 def forecast_notes(forecast: ForecastBasis) -> list[str]:
-    """List the assumed and unknown inputs of a forecast, and what a reconcile does if an assumed one changes."""
+    """List the assumed and unknown inputs of a provisional plan, and what happens if an assumed one changes."""
     inputs = (("assumed", forecast.assumed), ("unknown", forecast.unknown))
     notes = [f"{label}: {reworded(name)}" for label, names in inputs for name in names]
     return [*notes, FOLLOW_ON_CHANGES] if forecast.assumed else notes

@@ -159,7 +159,7 @@ def _has_news(document: Mapping[str, Any]) -> bool:
     not_on_base = (problem for problem in document["diagnostics"] if not problem.get("onBase"))
     if any(problem not in same_as_base for problem in not_on_base):
         return True
-    # Ignore `stateChanges`. In an environment that others promote from, every new commit changes the state.
+    # Ignore `stateChanges`. An environment that others promote from has them for every commit, so they are no news.
     return any(_has_unit_work(section) for section in sections if not section.get("sameAsBase"))
 
 

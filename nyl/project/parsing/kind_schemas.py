@@ -106,7 +106,7 @@ def unit_schema(kind: UnitKind) -> Mapping[str, Any]:
 def shared_fields() -> frozenset[str]:
     """Return the spec fields that all units have, and that a driver therefore must not define.
 
-    `attestations` and `forwardOnly` were added later. A driver may already have such a field, which keeps its meaning.
+    `attestations` and `forwardOnly` are left out, so that a driver that defined one before nyl did keeps working.
     """
     return frozenset(_load_schema("unit-common")["properties"]) - {"attestations", "forwardOnly"}
 
@@ -191,7 +191,7 @@ def unknown_kind(kind: object, api_version: str, known: tuple[str, ...], locatio
     """Return the error for a kind that is not among the `known` kinds of its API group."""
     problem = f"unknown kind `{kind}`" if isinstance(kind, str) else "missing or invalid `kind`"
     message = f"{location}: {problem} for API version {api_version}."
-    if not known:
+    if not known:  # No installed driver provides this API version.
         fix = "install the driver's package, or use a kind from `nyl get kinds`"
     elif expected := _api_version_of(kind):
         fix = f"use `apiVersion: {expected}` for this kind"
@@ -208,7 +208,7 @@ def unknown_group_fix(kind: str, api_version: str) -> str:
     closest = nearest(api_version, BUILT_IN_API_VERSIONS)
     expected = _api_version_of(kind)
     if not expected:
-        # `_api_version_of` knows every kind of `BUNDLES`, so that group would be the wrong suggestion here.
+        # `kind` is not built in, and the API version `BUNDLES` has only built-in kinds, so never suggest that one.
         expected = closest if closest and closest != BUNDLES else UNITS
     return f"write `apiVersion: {expected}`, or use another API group if the document is not meant for nyl"
 

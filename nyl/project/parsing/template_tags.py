@@ -27,6 +27,7 @@ _STATEMENT = re.compile(rf"{_WHOLE_BLOCK}|\{{%.*?%\}}|(?<!\$)\{{#.*?#\}}", re.DO
 _EXPRESSION = re.compile(r"\{\{.*?(?:\}\}|$)", re.MULTILINE)
 """Matches `{{ ... }}`, or an unclosed `{{` up to the end of its line."""
 _ANY_TAG = re.compile(f"{_STATEMENT.pattern}|{_EXPRESSION.pattern}")
+"""Tries statements first, so that a `{{ ... }}` inside a statement is not matched on its own."""
 
 
 def has_template_tags(text: str) -> bool:
@@ -54,9 +55,9 @@ def replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
     parts = []
     position = 0
     for span in scan_spans(masked):
-        # The first line of a block scalar can have a comment, as in `script: |  # comment`. Its other lines cannot.
-        may_start_with_comment = span.kind == "block"
-        if span.kind == kind or (kind == "comment" and may_start_with_comment):
+        # Comments and aliases have one line. Of a block scalar, only the first can have a comment: `script: |  # text`.
+        is_block_scalar = span.kind == "block"
+        if span.kind == kind or (kind == "comment" and is_block_scalar):
             first_line = text[span.start : span.end].partition("\n")[0]
             parts += [text[position : span.start], replace(first_line)]
             position = span.start + len(first_line)

@@ -26,9 +26,9 @@ _LOCK_NOTICES = re.compile(rb"\A(?:# This workflow is managed by gh actions-lock
 _PIN = re.compile(rb"^( *(?:- )?uses: )([\w./-]+)@([^\r\n]+)", re.MULTILINE)
 """A `uses:` line. The groups are the text before the action, the action, and its pin with any version comment."""
 _LOCAL_USES = re.compile(rb"""(?P<key>\buses: +["']?)(?P<root>[.$])(?P<path>/[\w./-]*)""")
-"""A local action or workflow. GitHub resolves `./` in the checkout, and `$/` in the run's commit."""
-_RECORDED_PIN = re.compile(rb"^# Default pin: (\S+) ([^\r\n]+)", re.MULTILINE)
-_UNRECORDED_PINS = {
+"""A local action or workflow. GitHub resolves the `root` `.` in the checkout, and `$` in the run's commit."""
+_DEFAULT_PIN_LINE = re.compile(rb"^# Default pin: (\S+) ([^\r\n]+)", re.MULTILINE)
+_EARLY_DEFAULT_PINS = {
     b"actions/cache/restore": b"27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5",
     b"actions/cache/save": b"27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5",
     b"actions/checkout": b"08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0",
@@ -36,13 +36,13 @@ _UNRECORDED_PINS = {
     b"actions/setup-python": b"a309ff8b426b58ec0e2a45f0f869d46889d02405 # v6.2.0",
     b"actions/upload-artifact": b"b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0",
 }
-"""The pins that releases up to 0.2.0 wrote without recording them. Do not update these."""
+"""The default pins of releases up to 0.2.0, which wrote no `# Default pin` lines. Do not update these."""
 
 
 def with_header(content: bytes) -> bytes:
     """Prepend the header. The file's format must allow `#` comments."""
-    recorded = (b"# Default pin: %b %b\n" % pin for pin in sorted(pins(content).items()))
-    content = b"".join(recorded) + content
+    default_pin_lines = (b"# Default pin: %b %b\n" % pin for pin in sorted(pins(content).items()))
+    content = b"".join(default_pin_lines) + content
     return _NOTICE + f"# Checksum: {_checksum(content)}\n".encode() + content
 
 
@@ -66,7 +66,7 @@ def is_unedited(content: bytes) -> bool:
 def without_header(content: bytes) -> bytes:
     """Return the part of a file that GitHub evaluates, with LF line endings."""
     lines = _HEADER.sub(b"", _normalized(content), count=1).split(b"\n")
-    return b"\n".join(line for line in lines if not _RECORDED_PIN.match(line))
+    return b"\n".join(line for line in lines if not _DEFAULT_PIN_LINE.match(line))
 
 
 def pins(content: bytes) -> dict[bytes, bytes]:
@@ -106,7 +106,8 @@ def _normalized(content: bytes) -> bytes:
 
 
 def _default_pins(content: bytes) -> Mapping[bytes, bytes]:
-    return dict(_RECORDED_PIN.findall(content)) or _UNRECORDED_PINS
+    """Return the pins that nyl wrote when it generated this file."""
+    return dict(_DEFAULT_PIN_LINE.findall(content)) or _EARLY_DEFAULT_PINS
 
 
 def _checksum(content: bytes) -> str:

@@ -34,8 +34,8 @@ from nyl.project.scaffold.tool_versions import (
 from nyl.project.units import IMAGE_KIND
 
 _SETUP_TEMPLATE = Path(__file__).parent / "setup" / "action.yml"
-_PLACEHOLDER_STEP = re.compile(r"    - name: Check Git\n.*\n.*\n\n")
-"""The template's three-line dummy step. An action needs a step, so this matches only if another one follows."""
+_DUMMY_STEP = re.compile(r"    - name: Check Git\n.*\n.*\n\n")
+"""The template's dummy step, and the blank line before the next step. Without one, it stays: an action needs a step."""
 _HELM_RELEASE = re.compile(r"v?(?P<number>[3-9]\.\d+\.\d+)(\+.*)?")
 _VERSION_NOTES = {"Terragrunt": " (nyl requires 1.0 or later)"}
 _TOOL_INPUTS = {**VERSION_INPUTS, "Terragrunt": "VERSION", "Helm": "version"}
@@ -130,7 +130,7 @@ def job_environments(project: Project) -> Iterator[Environment]:
 def _without_examples(blocks: Sequence[str]) -> list[str]:
     """Drop the blocks that are still comments, and the dummy step. End with a hint about the cloud login."""
     text = "\n\n".join(block for block in blocks if not block.startswith("    #"))
-    return [_PLACEHOLDER_STEP.sub("", text), _LOGIN_HINT]
+    return [_DUMMY_STEP.sub("", text), _LOGIN_HINT]
 
 
 def _specs(project: Project, kind: str) -> Iterator[Mapping[str, object]]:
@@ -152,6 +152,7 @@ def _tool_versions(project: Project, kind: str, directories: Sequence[Path]) -> 
 
 
 def _versions_in(directories: Iterable[Path], tool: str) -> Iterator[str]:
+    """Yield the versions that files such as `.tool-versions` select at the top level ("") of each directory."""
     for directory in directories:
         yield from selected_versions(tool, [""], partial(read_file, directory))
 
@@ -164,11 +165,11 @@ def _enable_tool(block: str, tool: str, versions: Sequence[str]) -> str:
     return "\n\n".join(re.sub("version: .+", f"version: {version_scalar(version)}", step) for version in versions)
 
 
-def _enable_helm(block: str, installed: str) -> str:
+def _enable_helm(block: str, local_version: str) -> str:
     """Pin the locally installed version, so that CI renders the same files. If unknown, keep the template's."""
     if "/setup-helm@" not in block:
         return block
-    release = _HELM_RELEASE.fullmatch(installed)
+    release = _HELM_RELEASE.fullmatch(local_version)
     if release is None:
         return _uncommented(block)
     number = release["number"]

@@ -4,7 +4,7 @@ One job deploys any environment, so a setting that differs between environments 
 
     runs-on: ${{ fromJSON(inputs.environment == 'prod' && '"gpu"' || '"ubuntu-latest"') }}
 
-Here, `environment_expression` is `inputs.environment`. It is None for a job to which only [github] applies.
+Here, `environment_expression` is `inputs.environment`. It is None for a job that has no per-environment settings.
 """
 
 import json

@@ -58,32 +58,32 @@ def carry_over(files: Mapping[str, bytes], config: bytes) -> tuple[bytes, tuple[
     lost = [f"{name}: {edit}" for name, workflow in workflows.items() for edit in _edits_without_setting(workflow)]
     settings, lost_values = _settings(workflows)
     lost += lost_values
-    lines = []
+    valid_lines = []
     for key, value in settings.items():
         line = f"{key} = {json.dumps(value, ensure_ascii=False)}"
         try:
             load_config(f"[github]\n{line}".encode())  # Raises if nyl.toml does not accept the value.
-            lines.append(line)
+            valid_lines.append(line)
         except NylError:
             lost.append(line)
-    if lines:
-        section = tomllib.loads(config.decode("utf-8-sig")).get("github")
-        if section is None:
-            config = _with_github_section(config, lines)
+    if valid_lines:
+        existing_section = tomllib.loads(config.decode("utf-8-sig")).get("github")
+        if existing_section is None:
+            config = _with_github_section(config, valid_lines)
         else:
-            for line in lines:
-                is_already_set = tomllib.loads(line).items() <= section.items()
+            for line in valid_lines:
+                is_already_set = tomllib.loads(line).items() <= existing_section.items()
                 if not is_already_set:
                     lost.append(line)
     return config, tuple(dict.fromkeys(lost))
 
 
-def _with_github_section(config: bytes, lines: list[str]) -> bytes:
+def _with_github_section(config: bytes, valid_lines: list[str]) -> bytes:
     newline = "\r\n" if b"\r\n" in config else "\n"
     if config and not config.endswith(b"\n"):
         config += newline.encode()
     blank_line = [""] if config else []
-    return config + newline.join([*blank_line, "[github]", *lines, ""]).encode()
+    return config + newline.join([*blank_line, "[github]", *valid_lines, ""]).encode()
 
 
 def _settings(workflows: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
@@ -110,6 +110,7 @@ def _settings(workflows: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
             settings[key] = json.loads(distinct[0])
         elif distinct:
             lost.append(f"{key}: {', '.join(distinct)}")
+    # A matrix of `[""]` names no environment, so one job plans them all.
     settings["separate_plans"] = plan_environments not in (None, [""])
     env_settings, lost_variables = _secrets_and_variables(workflows)
     settings |= env_settings
@@ -130,7 +131,8 @@ def _secrets_and_variables(workflows: Mapping[str, Any]) -> tuple[dict[str, list
         for scope in (workflow, *jobs_of(workflow), *steps):
             for name, value in as_mapping(value_at(scope, "env")).items():
                 is_generated = name in _GENERATED_VARIABLES or value == "${{ github.token }}"
-                if _SECRET_OR_VARIABLE.search(str(value)) or not is_generated:
+                is_users_entry = _SECRET_OR_VARIABLE.search(str(value)) or not is_generated
+                if is_users_entry:
                     # Normalize the spaces, so that equal expressions count as one value.
                     values[name].add(_SECRET_OR_VARIABLE.sub(r"${{ \1.\2 }}", str(value)))
     settings: dict[str, list[str]] = {"secrets": [], "variables": []}

@@ -5,7 +5,8 @@ The right escaping depends on the scalar around the value, which is known only a
 therefore rewrites the template to print a placeholder, and to record the value in `Printer.printed` for a later pass.
 
 Some values become text before they are printed: if `x` is None, `{{ 'v' ~ x }}` prints `vNone`. `Printer` notes such a
-value when it is converted, and attaches it as a *part* to a printed string that contains its text, to be reported.
+value, a *part*, when it is converted. If a string that is printed later contains its text, here `None`, the part is
+attached to that string, and the later pass reports it. A string that a macro prints unescaped is a part too.
 """
 
 import re
@@ -109,14 +110,14 @@ class Printer:
         if type(value) in (int, float):
             return text
         if isinstance(value, YamlText):
-            # The result of `to_yaml` or `native` counts as COMPUTED, because it still has to be laid out.
+            # The result of `to_yaml` or `native` is not ready to insert, as TextOrigin.YAML is: it may need indenting.
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=()))
         if not isinstance(value, str):
             # None, a boolean or a collection. It is its own part, which is reported if it ends up inside a string.
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=(value,)))
 
         origin = TextOrigin(expression_origin)
-        # The author wrote this text if it is the default in `x | default('[]')`, or the '' of `'a' if x`.
+        # The author wrote this text if it is the default in `x | default('[]')`, or if `'a' if x` prints nothing.
         is_from_template = text in literals or (not text and bool(literals))
         if origin is TextOrigin.DATA and is_from_template:
             origin = TextOrigin.COMPUTED
@@ -131,12 +132,12 @@ class Printer:
 
     def _parts_in(self, text: str) -> tuple[Any, ...]:
         """Return the recently converted values whose text occurs in `text`, such as None for `vNone`."""
-        return tuple(value for written, value in self._recent_parts if written in text)
+        return tuple(value for part_text, value in self._recent_parts if part_text in text)
 
     def _print_yaml(self, printed: Printed, literals: tuple[Any, ...]) -> str:
         """Print text that the template has escaped. It gets a placeholder only if it has to be checked."""
         text = printed.text
-        # A newline or a backslash causes a warning if it ends up inside quotes.
+        # Inside quotes, YAML alters a newline or a backslash. The later pass can warn of that only for a placeholder.
         adds_backslash = any("\\" in str(literal) for literal in literals)
         needs_check = printed.parts or adds_backslash or "\n" in text or PLACEHOLDER in text
         if not needs_check:

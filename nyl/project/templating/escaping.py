@@ -45,7 +45,8 @@ class Insertion:
     """Turns a draft into the final `text`, and collects `problems` with the draft's line numbers.
 
     `rules` determine how the text will be parsed. `raw_hint` is the advice for keeping `{{` as literal text.
-    In the methods, `source` is one scalar of the draft, and `values` belong to its placeholders.
+    In the methods, `source` is one scalar of the draft, `values` belong to its placeholders, and `text` is `source`
+    with the values pasted in. `intended` is the string that the author means: `source` parsed first, and then filled.
     """
 
     def __init__(self, draft: str, printed: Sequence[Printed], rules: ScalarRules, raw_hint: str) -> None:
@@ -149,7 +150,7 @@ class Insertion:
 
     def _plain(self, span: Span, source: str, values: list[Printed]) -> str:
         text = self._fill(source)
-        # The text before the scalar on its line. In flow style, "[" stands in so that it never starts a line.
+        # The text before the scalar on its line. A blank one permits block style, so pretend "[" inside `[]` or `{}`.
         prefix = "[" if span.in_flow else line_prefix(self._draft, span.start)
         if PLACEHOLDERS.fullmatch(source):
             value = values[0].value
@@ -272,7 +273,7 @@ def _plain_scalar_value(events: list[yaml.Event]) -> str | None:
 
 
 def _parse_scalar(text: str) -> str | None:
-    """Return the string in `- SCALAR`, or None if the text is anything else."""
+    """Return the string in `- SCALAR`, or None for other text. Callers add `- ` to parse a scalar as a list item."""
     events = _value_events(text)
     return events[0].value if len(events) == 1 and isinstance(events[0], yaml.ScalarEvent) else None
 

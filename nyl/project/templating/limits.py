@@ -99,8 +99,8 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         """Call a function from a template, within the limits."""
         self._add_steps()
         # Jinja adds `_loop_vars` and `_block_vars` to calls. The function does not receive them.
-        arguments = (*args, *(value for name, value in kwargs.items() if name not in ("_loop_vars", "_block_vars")))
-        self._charge_inputs(arguments)
+        all_inputs = (*args, *(value for name, value in kwargs.items() if name not in ("_loop_vars", "_block_vars")))
+        self._charge_inputs(all_inputs)
         # The sandbox wraps `str.format`, which hides the string that the method is bound to.
         method = getattr(obj, "__wrapped__", obj)
         subject = getattr(method, "__self__", None)  # the `text` of `text.replace(...)`
@@ -108,8 +108,8 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
             if method.__name__ == "join":
                 # Estimating the size would consume an iterator before `join` reads it.
                 args = tuple(map(self._materialize, args))
-                arguments = args
-            check_growth(method.__name__, subject, arguments)
+                all_inputs = args
+            check_growth(method.__name__, subject, all_inputs)
         return self._charge_result(super().call(context, obj, *args, **kwargs))
 
     def call_binop(self, context: Any, operator: str, left: Any, right: Any) -> Any:
@@ -152,8 +152,8 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         @wraps(function)
         def bounded(*args: Any, **kwargs: Any) -> Any:
             self._add_steps()
-            arguments = (*args, *kwargs.values())
-            self._charge_inputs(arguments)
+            all_inputs = (*args, *kwargs.values())
+            self._charge_inputs(all_inputs)
             # Jinja passes such a filter its context or environment before the value.
             value_index = 1 if hasattr(function, "jinja_pass_arg") else 0
             value = args[value_index] if len(args) > value_index else None

@@ -42,8 +42,8 @@ def check_power(base: Any, exponent: Any) -> None:
 def check_growth(function: str, subject: Any, arguments: Iterable[Any]) -> None:
     """Raise TemplateLimitExceeded if a string operation's result would be too large.
 
-    `function` is `%` or the name of a string method or filter. Pass `%` for the `format` filter, which differs from
-    `str.format`.
+    `function` is `%` or the name of a string method or filter. Pass `%` for the `format` filter, because it fills
+    fields such as `%s`. The name `format` means `str.format`.
     """
     if function in _SIZED_BY_ARGUMENT:
         _check_arguments(arguments)

@@ -28,7 +28,7 @@ def plain_data(value: Any) -> Any:
     if isinstance(value, list | tuple | Iterator):
         return [plain_data(item) for item in value]
     if isinstance(value, Undefined):
-        return str(value)  # raises, except for an inline `if` without `else`
+        return str(value)  # raises for an undefined variable, but returns '' for `'a' if false`
     if isinstance(value, float) and not math.isfinite(value):
         raise TemplateRuntimeError(f"{value} is not a valid JSON number")
     if value is None or isinstance(value, str | int | float):

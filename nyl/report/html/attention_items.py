@@ -6,6 +6,8 @@
 
 The page may be published, and a diagnostic can quote tool output, source lines and resolved values. An item therefore
 shows the documented meaning and remedy of the diagnostic's code, unless that code is listed as safe.
+
+A section's `continuation` is the `nyl reconcile` to suggest, with options such as --source that keep a rollback.
 """
 
 import json
@@ -117,7 +119,7 @@ def unit_note(unit: UnitReport) -> str:
 
 
 def _with_caution(item: Item, section: EnvironmentReport) -> Item:
-    """If the fix is a plain `nyl reconcile` that would undo a rollback or a hotfix, put a warning before it."""
+    """If the fix is a plain `nyl reconcile`, prepend the section's `caution` that this undoes a rollback or hotfix."""
     if section.caution and lacks_caution(item.fix, section.environment):
         return replace(item, fix=Sentence(section.caution, "; ", item.fix))
     return item
@@ -245,7 +247,7 @@ def _remaining_work_items(section: EnvironmentReport) -> Iterator[Item]:
     covered = _units_needing_no_item(section)
     without_teardown = {entry.unit for entry in section.leaving if entry.effect is not LeavingEffect.TEARDOWN}
     by_verdict = defaultdict[UnitState, list[str]](list)
-    unchecked: list[str] = []  # units that are ready to run although their receipt is current
+    unchecked: list[str] = []  # deployed with their present inputs, but a reconcile would still run them
     kept: list[str] = []  # removed units whose resources remain
     for unit in section.units:
         if unit.unit in covered:
@@ -272,7 +274,7 @@ def _remaining_work_items(section: EnvironmentReport) -> Iterator[Item]:
     ):
         if units := by_verdict[state]:
             message = f"{counted(len(units), 'unit')} {description}: {enumerated(units, _MAX_NAMES)}"
-            label = pending_state(section.units) if state is UnitState.READY else state
+            label = pending_state(section.units) if state is UnitState.READY else state  # such as "outdated"
             yield Item(tone_of(state), label, name, "", message, fix)
 
 

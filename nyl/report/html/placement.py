@@ -44,7 +44,8 @@ def promotion_order(sections: Iterable[EnvironmentReport]) -> list[EnvironmentRe
     targets = [name for name, section in by_name.items() if section.promotions]
     sources = {name: {path.source_environment for path in by_name[name].promotions} for name in targets}
     depths = _depths(sources)
-    return sorted(by_name.values(), key=lambda section: depths.get(section.environment, len(depths)))
+    last = len(depths)
+    return sorted(by_name.values(), key=lambda section: depths.get(section.environment, last))
 
 
 def environment_graph(sections: Sequence[EnvironmentReport]) -> Graph:

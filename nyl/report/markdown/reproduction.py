@@ -39,33 +39,33 @@ def _has_source_to_show(section: EnvironmentReport) -> bool:
 
 def _ids_text(sections: Sequence[EnvironmentReport], context: MarkdownContext) -> str:
     pull_request = _without_empty({"Head": context.head, "Base": context.base})
-    commits = [_labelled_ids(section) for section in sections]
+    section_ids = [_labelled_ids(section) for section in sections]
     if len(sections) == 1:
-        return _bullet_list(commits[0] | pull_request)
-    columns = list(dict.fromkeys(chain.from_iterable(commits)))
+        return _bullet_list(section_ids[0] | pull_request)
+    columns = list(dict.fromkeys(chain.from_iterable(section_ids)))
     rows = []
-    for section, ids_by_label in zip(sections, commits, strict=True):
+    for section, ids_by_label in zip(sections, section_ids, strict=True):
         cells = [code(ids_by_label.get(column, "")) for column in columns]
         rows.append([code(section.environment), *cells])
     return joined([table(["Environment", *columns], rows), _bullet_list(pull_request)])
 
 
-def _bullet_list(commits: Mapping[str, str]) -> str:
-    return "\n".join(f"- {label}: {code(commit)}" for label, commit in commits.items())
+def _bullet_list(ids: Mapping[str, str]) -> str:
+    return "\n".join(f"- {label}: {code(value)}" for label, value in ids.items())
 
 
 def _labelled_ids(section: EnvironmentReport) -> dict[str, str]:
-    commits = {"Source commit": section.source, "Tree": section.tree, "Run": section.run}
+    ids = {"Source commit": section.source, "Tree": section.tree, "Run": section.run}
     # `written` names the parts of nyl's state to which the run has committed.
     if "desired" in section.written:
-        commits["Desired"] = section.desired
+        ids["Desired"] = section.desired
     if "observed" in section.written:
-        commits["Observed"] = section.observed
-    return _without_empty(commits)
+        ids["Observed"] = section.observed
+    return _without_empty(ids)
 
 
-def _without_empty(commits: Mapping[str, str | None]) -> dict[str, str]:
-    return {label: commit for label, commit in commits.items() if commit}
+def _without_empty(ids: Mapping[str, str | None]) -> dict[str, str]:
+    return {label: value for label, value in ids.items() if value}
 
 
 def _reproduce_commands(report: Report, sections: Sequence[EnvironmentReport], context: MarkdownContext) -> str:

@@ -3,8 +3,8 @@
 The *shown record* is a hidden line near the end of the comment: `<!-- nyl:shown v1 BASE64 -->`.
 
 1. `shown_line` writes it from the parts of the plan that fit into the comment.
-2. `with_first_shown` adds since when the comment has shown each change. A person must consent to the merge after a
-   loss of data was first shown, and the comment's own time does not tell, because every push rewrites it.
+2. `with_first_shown` adds the time at which each change first appeared. A loss of data counts as approved only if a
+   person consented to the merge after that time. The comment's own time cannot serve, because every push rewrites it.
 3. After the merge, the Action reads it with `read_shown`, and passes it to `nyl reconcile --shown`.
 
 Suppose that an earlier merge left the deletion of a bucket waiting. The base branch plans that deletion too, so it is
@@ -40,8 +40,7 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
     inputs: str | None = None
     """A hash of the inputs, usually the execution key.
 
-    If a provisional plan does not know the new values, it hashes only the unit's *own* inputs: its spec and files,
-    without the outputs of its producers.
+    If a provisional plan does not know the new values, it hashes only the spec and files, not the producers' outputs.
     """
     targets: dict[str, str] = {}
     """A digest of each new resource's values, by address."""
@@ -80,9 +79,9 @@ class ShownEnvironment(Struct, frozen=True):
     These changes are stored apart, because in `units` earlier releases of nyl would count them as approved.
     """
     since: tuple[int, ...] = ()
-    """For each of `changes`, the Unix time since which the comment has shown it.
+    """For each entry of `changes()`, in that order, the Unix time since which the comment has shown it.
 
-    Repeating the addresses here would make a large plan's comment exceed GitHub's limit.
+    A mapping would repeat every resource's address, and make a large plan's comment exceed GitHub's limit.
     """
 
     def displayed(self, unit: str) -> ShownUnit:
@@ -159,17 +158,17 @@ def read_shown(comment: str) -> ShownRecord | None:
 def with_first_shown(comment: str, now: int, limit: int, *, replaced: str = "", last_edit: int = 0) -> str:
     """Add to the shown record since when each change has been shown, within `limit` bytes.
 
-    A change keeps its time from the `replaced` comment, whose last edit was at `last_edit`. A new change gets `now`.
+    `replaced` is the comment's previous text, written at `last_edit`. Its changes keep their time. New ones get `now`.
     """
     record = read_shown(comment)
     if record is None:
         return comment
     old_record = read_shown(replaced)
     environments = {}
-    for name, plan in record.environments.items():
-        old_plan = old_record.environments.get(name) if old_record else None
-        earlier_times = old_plan.first_shown(last_edit) if old_plan and old_plan.project == plan.project else {}
-        environments[name] = replace(plan, since=tuple(earlier_times.get(change, now) for change in plan.changes()))
+    for name, shown in record.environments.items():
+        before = old_record.environments.get(name) if old_record else None
+        earlier_times = before.first_shown(last_edit) if before and before.project == shown.project else {}
+        environments[name] = replace(shown, since=tuple(earlier_times.get(change, now) for change in shown.changes()))
     dated = _SHOWN_LINE.sub(_record_line(replace(record, environments=environments)), comment)
     # The comment's last line, a hidden summary of the whole plan, only informs reviewers. Shrink it to make room.
     if len(dated.encode()) > limit and (plan_summary := read_record(dated)):

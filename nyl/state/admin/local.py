@@ -1,8 +1,8 @@
 """Find the work in a clone's *local copy* of a state that the remote lacks.
 
 During an outage, `nyl reconcile --local` commits to the clone's own state refs, and leaves its run refs there too.
-`local_work` compares these refs with the remote's commits, or *tips*. `check_published` uses it to stop every command
-that uses the remote, until `nyl state publish` pushes the work or `nyl state reset` drops it.
+`local_work` compares these refs' commits, or *tips*, with the remote's. `check_published` uses it to stop every
+command that uses the remote, until `nyl state publish` pushes the work or `nyl state reset` drops it.
 
 `access` reads the state on the remote, and `access.repository` is the clone.
 """
@@ -31,10 +31,10 @@ class LocalWork(Struct, frozen=True):
     ahead: Mapping[str, str] = {}
     """State ref -> tip, for refs with unpublished commits."""
     claim: LeaseAssessment | None = None
-    """Which run has the local lease, and whether it is alive. None without a lease or run."""
+    """Which run has the local lease, and whether it is alive (not a unit's claim). None without a lease or run."""
     lease: Lease | None = None
     runs: Mapping[str, RunRef] = {}
-    """The dead runs that no transition has recorded, or all local runs while one may be alive."""
+    """The local runs whose results are not in a state commit yet. While a run may be alive, that is all of them."""
 
     @property
     def is_nothing(self) -> bool:

@@ -8,7 +8,7 @@ Suppose that `nyl reconcile --local` has committed to the clone's own state refs
     The remote has no new commits    push under the remote's lease, so that no run starts from outdated state
     The remote has new commits       push nothing, and return `has_diverged`; `diverged.py` then publishes it as runs
 
-A lease is *broken* after `nyl lease break`, until a run imports its holder and records that in the state.
+A lease is *broken* after `nyl lease break`, until another run imports the results of the dead run that had it.
 """
 
 from collections.abc import Mapping
@@ -86,8 +86,8 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
 def await_import(online: StateStore, request: "RunRequest", wait: timedelta | None) -> None:
     """If the remote's lease is broken, wait up to `wait` for its dead run to be imported. Raises NYL-LEASE-BROKEN.
 
-    Do not call this while there is unpublished work, because this clone cannot import the dead run until that work is
-    published.
+    Do not call this while there is unpublished work. That work stops this clone's other commands, so the user could
+    not run the `nyl recover` that the error suggests.
     """
     access = online.access
     if breaks_of(access.lease(access.fetch_tips())):
@@ -99,7 +99,7 @@ def _push_under_lease(access: StateAccess, session: "Session") -> Published:
     snapshot = session.snapshot
     refs = access.refs
     remote_tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
-    work = local_work(access, remote_tips)
+    work = local_work(access, remote_tips)  # again, because `publish` compared with the remembered tips
     is_fast_forward = all(is_ancestor(access.repository, remote_tips[ref], [tip]) for ref, tip in work.ahead.items())
     if not is_fast_forward:
         return Published(remote_tips, has_diverged=True)
@@ -141,8 +141,8 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
         *map(refs.evidence, local.of_runs(RunRefKind.EVIDENCE)),
     }
     updates = [RefUpdate(ref, commit, None) for ref, commit in local.commits.items() if ref in refs_to_publish]
-    # A LANDED lease means that its run wrote the transition commit, but died before it cleaned up. `retired` lists the
-    # imported runs whose run refs it would have turned into evidence refs, so publish those refs as evidence.
+    # The last local run may have died between its transition commit and its cleanup. Its lease is then LANDED. The
+    # cleanup would have turned the run refs of the `retired` runs into evidence refs, so publish them as those.
     if work.lease and work.lease.state is LeaseState.LANDED:
         run_tips = local.of_runs(RunRefKind.RUNS)
         updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in work.lease.retired if run in run_tips]

@@ -101,6 +101,7 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
 def _check_other_environments(
     access: StateAccess, work: LocalWork, records: Sequence[TransitionRecord], request: ResetRequest
 ) -> None:
+    """Raise if the commits to drop include another environment's, as they can on a shared state ref."""
     environments = {record.trailers[ENVIRONMENT] for record in records if ENVIRONMENT in record.trailers}
     others = environments - {access.refs.environment} - request.others
     if others:

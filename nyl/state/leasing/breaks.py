@@ -56,14 +56,14 @@ def break_lease(
         now = access.clock.now()
         lease_commit = fetched.lease
         lease = access.coordination.lease(lease_commit) if lease_commit else None
-        holder = _lease_to_break(refs, lease, access.coordination.runs(fetched, {}), now)
-        if holder is None:
+        held_lease = _lease_to_break(refs, lease, access.coordination.runs(fetched, {}), now)
+        if held_lease is None:
             return None
-        # Pin the holder, so that a retry never breaks the lease of a run that started in the meantime.
-        run = holder.run if run is None else run
-        if holder.run != run:
-            raise _other_holder_error(refs, run, holder)
-        broken = _mark_broken(holder, lease, Break(holder.run, str(identity), now, reason))
+        # Remember the first holder, so that a retry never breaks the lease of a run that started in the meantime.
+        run = held_lease.run if run is None else run
+        if held_lease.run != run:
+            raise _other_holder_error(refs, run, held_lease)
+        broken = _mark_broken(held_lease, lease, Break(held_lease.run, str(identity), now, reason))
         spec = Committer(identity, now).lease(broken, (lease_commit,) if lease_commit else ())
         (broken_commit,) = access.writer.write([spec])
         result = access.push([RefUpdate(refs.lease, broken_commit, lease_commit)], "break")
@@ -72,8 +72,9 @@ def break_lease(
         fetched = access.fetch_tips()
         if fetched.lease == broken_commit:  # the push succeeded, although its response did not show that
             return broken
-        refusals = 0 if fetched.lease != lease_commit else refusals + 1
-        access.check_refusals(refusals, result)  # Raises after a few failures that no other writer explains.
+        another_writer_won = fetched.lease != lease_commit
+        refusals = 0 if another_writer_won else refusals + 1
+        access.check_refusals(refusals, result)  # Raises after a few in a row.
     raise contended(refs, _BREAK_TRIES)
 
 
@@ -103,10 +104,10 @@ def _lease_to_break(refs: StateRefs, lease: Lease | None, runs: Mapping[str, Run
     )
 
 
-def _mark_broken(holder: Lease, fetched_lease: Lease | None, new_break: Break) -> Lease:
-    """Return the holder's lease marked as broken. It keeps the unrecorded breaks of other runs."""
+def _mark_broken(held_lease: Lease, fetched_lease: Lease | None, new_break: Break) -> Lease:
+    """Return the lease marked as broken. Earlier breaks that no state commit records yet stay in `taken_over`."""
     earlier = tuple(previous for previous in breaks_of(fetched_lease) if previous.run != new_break.run)
-    return replace(successor(holder, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
+    return replace(successor(held_lease, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
 
 
 def _already_broken_error(refs: StateRefs, broken: Break) -> NylError:
@@ -165,7 +166,8 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
 def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
     """Return the dead runs' records that must be rewritten when their broken lease is deleted, by run.
 
-    A run that still looks alive gets the deadline `now`. The newest run also receives the lease's breaks.
+    Without the broken lease, a run whose deadline has not passed would look alive again, so its deadline becomes `now`.
+    The newest run also receives the lease's breaks.
     """
     runs = grant.runs
     records = {run: replace(ref.record, deadline=now) for run, ref in runs.items() if is_live(ref.record, now)}

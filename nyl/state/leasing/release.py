@@ -82,7 +82,7 @@ class LeaseRelease:
     def _release(
         self, final: Position, keep_run_ref: bool, keep_signals: bool, handover: Handover | None = None
     ) -> bool:
-        """Release the lease, and make `final` the run's last position. Return False if new holds prevented that."""
+        """Release the lease, or return False if new holds prevent that. `final` has the last commits of the refs."""
         new_run_commit = final.run_tip if keep_run_ref else None
         if not self._push_release(new_run_commit, keep_signals, handover):
             return False
@@ -101,8 +101,8 @@ class LeaseRelease:
         known_holds = dict(own_refs.holds)
         sent_lease_commits = set[str | None]()
         for _ in range(_RELEASE_ATTEMPTS):
-            # None deletes the lease. But if this run took over after `nyl lease break` and has not recorded that in the
-            # state, the release restores the broken lease, so that the next run records it.
+            # Usually None, which deletes the lease. But if this run took over after `nyl lease break` and has not
+            # recorded that in the state, this is a commit of the broken lease, so that the next run records it.
             new_lease_commit = lease_after(self._access, own_refs.committer, own_refs.position, self._grant.runs)
             sent_lease_commits.add(new_lease_commit)
             updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals)
@@ -116,9 +116,10 @@ class LeaseRelease:
             have_refs_moved = own_refs.catch_up(fetched)  # also adds new holds to `own_refs.holds`
             would_delete_new_holds = own_refs.holds != known_holds and not keep_signals
             if would_delete_new_holds:
-                if new_run_commit is None:  # The run ref is to be deleted.
+                leaves_run_for_import = new_run_commit is not None
+                if not leaves_run_for_import:
                     return False
-                keep_signals = True  # The run that imports the run ref records the holds too.
+                keep_signals = True  # The run that imports this one records the holds too.
             unexplained_failures = 0 if have_refs_moved else unexplained_failures + 1
             check_refusals(self._access, unexplained_failures, result)  # Raises after a few in a row.
         raise contended(self._access.refs, _RELEASE_ATTEMPTS)

@@ -140,7 +140,7 @@ class SavedRuns:
 
     def load(self) -> list[SavedRun]:
         """Return the saved runs. Starts no Git process if there are none. Raises NYL-RECOVER-REFUSED."""
-        # The directory also marks the refs: `save` creates it, and `discard` keeps it until the last ref is deleted.
+        # Without the directory, there are no saved refs either: `save` creates it, and `discard` deletes it last.
         if not self._directory.is_dir():
             return []
         saved_by_run: dict[str, SavedRun] = {}
@@ -150,7 +150,7 @@ class SavedRuns:
         for path in sorted(self._directory.glob("*.json")):
             run = path.stem.removeprefix(f"{self._environment}-")
             try:
-                # Prefer the file to the ref. It needs less room than a commit, so a full disk never leaves it older.
+                # Prefer the file to the ref. It needs less room, so if the disk is nearly full, only the ref lags.
                 saved_by_run[run] = SavedRun.read(path)
             except NylError:
                 if run not in saved_by_run:
@@ -173,6 +173,7 @@ class SavedRuns:
         return [directory / f"{self._environment}-{run}.json" for directory in directories if directory]
 
     def _ref(self, run: str) -> str:
+        """Return a saved run's ref. For "", that is the prefix of all these refs."""
         return f"{_REFS}/{self._environment}/{run}"
 
     def _write_ref(self, run: str, content: bytes, committer: Committer) -> bool:

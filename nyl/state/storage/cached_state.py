@@ -75,7 +75,7 @@ class StateCache:
 
     def keep(self, state: CachedState) -> None:
         """Replace the cached state, provided that it decodes to an equal value."""
-        # Decoding one document at a time avoids a second copy of the state, which would set a run's peak memory.
+        # Check one document at a time. Decoding the whole state would hold a second copy of it in memory.
         if all(_survives_json(document) for document in state.documents()):
             self._table.put(self._environment, json.encode(state))
 

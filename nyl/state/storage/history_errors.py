@@ -81,13 +81,13 @@ def branches_deleted(
     absent = [ref for ref in refs.state if ref not in fetched]
     last_seen = " and ".join(f"{ref} at {commit}" for ref, commit in known.items())
     present = [ref for ref in refs.state if ref in fetched]
-    evidence = f"this clone last saw {last_seen}" if known else f"{present[0]} still exists"
+    proof_of_state = f"this clone last saw {last_seen}" if known else f"{present[0]} still exists"
     restore = f"restore it with {restore_commands(remote, known, fetched)}" if known else _restore_elsewhere(refs)
     remove = "".join(f"delete {ref} and " for ref in present)
     return NylError(
         Code.STATE_DIVERGED,
         f"The state of {environment} was deleted from {remote.description}: it has no {' and no '.join(absent)}, but "
-        f"{evidence}.",
+        f"{proof_of_state}.",
         Sentence(
             restore,
             f"; to start over and run every unit again, {remove}run ",

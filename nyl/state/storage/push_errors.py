@@ -3,7 +3,7 @@
 Suppose that a ruleset protects a state branch. `push_refused` quotes the remote, and adds the first likely cause:
 
     Git's output shows a known cause     that cause, such as a required signature
-    the remote did not respond           the credentials are read-only
+    the remote answers only fetches      the credentials are read-only
     it rejected the lease or a run ref   the host accepts only branches, or a rule protects these *coordination refs*
     it rejected a state branch           the branch is protected
 """

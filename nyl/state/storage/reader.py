@@ -93,8 +93,8 @@ class StateDocuments(Struct, frozen=True):
 class _SecretCollector(Struct, frozen=True):
     """Collects in `found` the values of the GitHub secrets that are stored in documents, as in a unit's output.
 
-    A document's `secret_ranges` are the positions of these secrets in its values. A job that has not been given a
-    secret can therefore still mask it.
+    A document's `secret_ranges` say which characters of its values are a secret. A job that has not been given that
+    secret can therefore cut it out of the value, and mask it in its logs.
     """
 
     found: set[str]
@@ -155,7 +155,8 @@ class DocumentReader:
         self._read_from_run_refs: dict[int, object] = {}
         """The documents that `units` has read, by `id()`.
 
-        Importing a dead run writes these same objects to the state, so `_with_written` can cache them as they are.
+        Importing a dead run writes these same objects to the state. They were decoded from Git already, so
+        `_with_written` need not encode and decode them again.
         """
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
@@ -213,15 +214,15 @@ class DocumentReader:
         before: Section[_T],
     ) -> Section[_T]:
         """Add newly written documents to a section, so that this run sees them as other readers will."""
-        written = {name: document for name, document in changed.items() if document is not None}
-        blobs = {name: files[name].blob for name in written}
+        written = {key: document for key, document in changed.items() if document is not None}
+        blobs = {key: files[key].blob for key in written}
         as_read: dict[str, _T] = {}
-        for name, document in written.items():
+        for key, document in written.items():
             if id(document) in self._read_from_run_refs:
-                as_read[name] = document
+                as_read[key] = document
             else:
                 # Encode and decode the document, so that it equals what another process would read from Git.
-                as_read[name] = codec.round_tripped(kind, document, files[name].origin)
+                as_read[key] = codec.round_tripped(kind, document, files[key].origin)
         return Section({**before.blobs, **blobs}, {**before.documents, **as_read})
 
     def _recall_last_state(self) -> CachedState:
@@ -245,11 +246,11 @@ class DocumentReader:
         return self._last_state
 
     def _read_section(self, kind: Codec[_T], files: Mapping[str, StoredFile], cached: Section[_T]) -> Section[_T]:
-        changed_files = {name: file for name, file in files.items() if cached.blobs.get(name) != file.blob}
+        changed_files = {key: file for key, file in files.items() if cached.blobs.get(key) != file.blob}
         parsed_by_blob = self._read_and_parse({file.blob: file.origin for file in changed_files.values()})
         changed = self._decode_section(kind, parsed_by_blob, changed_files)
-        documents = {name: changed[name] if name in changed else cached.documents[name] for name in files}
-        return Section({name: file.blob for name, file in files.items()}, documents)
+        documents = {key: changed[key] if key in changed else cached.documents[key] for key in files}
+        return Section({key: file.blob for key, file in files.items()}, documents)
 
     def artifact(
         self, observed_commit: str, unit: str, name: str, expected: str, paths: StatePaths | None = None

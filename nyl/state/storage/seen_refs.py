@@ -50,8 +50,8 @@ _REFLOG_ENTRIES = 5
 class SeenRefs:
     """Remembers the state branches of one environment at one remote. Tips map a ref's name to its commit.
 
-    `has_state` checks whether a commit contains the environment's state. Losing a commit in which that state is deleted
-    or moved is no error.
+    `has_state` checks whether a commit contains the environment's state. If the remembered tip does not, because nyl
+    had deleted or moved that state, the branch may be rewritten or deleted without an error.
     """
 
     def __init__(
@@ -161,7 +161,7 @@ class SeenRefs:
             return False
         if not repository.is_shallow:
             return True
-        # A shallow clone lacks the ancestors of `old`, so only the dates show whether the squash came before it.
+        # A shallow clone lacks the ancestors of `old`, so `is_ancestor` can miss a root that `old` has. Use the dates.
         return int(root_time) >= int(repository.checked("log", "-1", "--format=%ct", old))
 
     def _runs_since(self, old: str, new: str) -> set[str]:
@@ -169,7 +169,7 @@ class SeenRefs:
         runs = self._runs_in(new, f"^{old}")
         if not self._repository.is_shallow:
             return runs
-        # In a shallow clone, `^old` fails to exclude the older runs. Drop them by their IDs, which sort by time.
+        # A shallow clone lacks the ancestors of `old`, so `^old` cannot exclude their runs. Run IDs sort by time.
         run_of_old = max(self._runs_in("--max-count=1", old), default="")
         return {run for run in runs if run >= run_of_old}
 
