@@ -27,7 +27,7 @@ from nyl.units.outcomes import FailureCategory
 
 
 def owners_in_other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:
-    """Read the owners in every other environment, including undeclared ones whose state is still on default refs."""
+    """Read the owners in every other environment, including undeclared ones with a state on `nyl/<name>/desired`."""
     project = states.workspace.worktree
     found = dict[str, ReadState | NylError]()
     declared = project.declared

@@ -33,7 +33,7 @@ def claim_warnings(
     ledger = resolver.ledger
     warnings = []
     repository = states.store(prepared.environment).access.repository
-    # Use a separate guard. The run's own must not read the ledger until the results of dead runs are imported.
+    # A guard remembers the claims that it reads. Do not use the run's own, because dead runs are not imported yet.
     guard = ClaimGuard(states, RecordedUnits(states.workspace, prepared.name, repository))
     for name, unit in prepared.units.items():
         resolution = resolver.resolutions[name]
@@ -42,7 +42,7 @@ def claim_warnings(
             continue
         is_checked_later = _is_checked_later(unit, resolution, planning=planning)
         problem = guard.script_problem(unit.rendered, ledger, prepared.source.commit)
-        if isinstance(problem, Diagnostic):
+        if isinstance(problem, Diagnostic):  # a dropped claim, whereas a conflict is a NylError
             warnings.append(problem)
         elif problem is not None and not is_checked_later:
             warnings.append(replace(problem.diagnostic, severity=Severity.WARNING))

@@ -34,7 +34,7 @@ _MAX_LINGER = 0.1
 
 
 class Evaluated(Struct, frozen=True):
-    """The end of a deferred evaluation."""
+    """The end of a unit's evaluation."""
 
     unit: str
     error: Exception | None = None
@@ -72,7 +72,7 @@ class Dispatcher:
         self.unsuccessful: list[str] = []
         """The units that failed, are uncertain or await approval, including those that `ended` has not returned yet."""
         self.succeeded: dict[str, Ended] = {}
-        """The successful executions that `ended` has not returned yet."""
+        """The successes that `ended` has not returned yet. They are saved locally while a push is retried."""
 
     def __enter__(self) -> "Dispatcher":
         return self
@@ -91,7 +91,7 @@ class Dispatcher:
         self._pending_futures[started.unit.name] = self._pool.submit(self._run_unit, started)
 
     def evaluate(self, name: str, evaluation: Callable[[], None], timeout: timedelta) -> None:
-        """Run a deferred evaluation in a free slot. `timeout` is not enforced, but `due` includes it."""
+        """Run a unit's evaluation in a free slot. `timeout` is not enforced, but `due` includes it."""
         self._timeouts[name] = timeout
         self._pending_futures[name] = self._pool.submit(self._evaluate, name, evaluation)
 
@@ -101,18 +101,18 @@ class Dispatcher:
         `starting` has the timeouts of the units that are about to be submitted.
         """
         # Slot threads add entries meanwhile, so iterate over a copy.
-        began = dict(self._began_at)
-        ends = [at + self._timeouts[name] for name, at in began.items()]
+        running = dict(self._began_at)
+        deadlines = [began_at + self._timeouts[name] for name, began_at in running.items()]
         queued_timeouts = list(starting)
-        queued_timeouts += [self._timeouts[name] for name in self._pending_futures if name not in began]
+        queued_timeouts += [self._timeouts[name] for name in self._pending_futures if name not in running]
         if queued_timeouts:
-            # At worst, each queued unit waits for all running ones and then takes the longest timeout.
+            # At worst, the queued units wait for all running ones, and then run in rounds of the longest timeout each.
             now = self._clock.now()
-            has_free_slots = len(began) + len(queued_timeouts) <= self._slots
-            free_at = now if has_free_slots else max([now, *ends])
-            turns = math.ceil(len(queued_timeouts) / self._slots)
-            ends.append(free_at + max(queued_timeouts) * turns)
-        return max(ends, default=None)
+            has_free_slots = len(running) + len(queued_timeouts) <= self._slots
+            free_at = now if has_free_slots else max([now, *deadlines])
+            rounds = math.ceil(len(queued_timeouts) / self._slots)
+            deadlines.append(free_at + max(queued_timeouts) * rounds)
+        return max(deadlines, default=None)
 
     def withdraw(self, names: Collection[str] | None = None) -> frozenset[str]:
         """Cancel and return the units that no thread has picked up yet. `names` limits this to some units."""
@@ -143,7 +143,7 @@ class Dispatcher:
     ) -> None:
         was_cancelled = cancellation.cancelled
         while self._pending_futures and not results:
-            # Only a new cancellation ends the wait. After that, the run must still wait for its running units.
+            # Return when a cancellation arrives, so that the scheduler sees it. Later calls await the running units.
             if seconds <= 0 or cancellation.cancelled != was_cancelled:
                 return
             self._take_result(results, _CANCEL_POLL_SECONDS)

@@ -1,4 +1,4 @@
-"""The agenda that inspects uncertain units, to find out whether their executions were applied.
+"""The *agenda*, or work list for the scheduler, that finds out whether uncertain executions were applied.
 
 Suppose that a run was killed while it executed `db`, whose recovery policy is `inspect`, and that `app` depends on it:
 

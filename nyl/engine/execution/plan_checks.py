@@ -1,14 +1,15 @@
 """Check a unit's plan against its `Permission` and the policies, and apply it only if both allow that.
 
-Suppose that a run has --no-destroy, and the plan of `db` deletes a disk. The unit's outcome is then
-`LimitExceeded`, an `AwaitingApproval` with the reason and the plan. A policy's denial is a `Failed` instead.
+Suppose that a run has --no-destroy, and the plan of `db` deletes a disk. `check_change` then returns a `Stop`, the
+reason that an approval is needed. The unit's outcome is `LimitExceeded`, an `AwaitingApproval` with that reason and the
+plan. A policy's denial is a `Failed` instead.
 
 | The driver's method | Function | nyl checks |
 | --- | --- | --- |
 | Is marked with `@confirms` | `apply_confirmed` | The plan that the driver submits before its first effect |
 | Is not marked | `apply_within` | A separate plan, and then requires a change with the same digest |
 
-`allowed` is a `Permission`, a change digest that allows only that change, or None to allow any change.
+`allowed` is that `Permission`, or a short form of it: a change digest allows only that change, and None allows any.
 """
 
 from collections.abc import Callable
@@ -38,15 +39,19 @@ def apply_confirmed(
     apply: Callable[[], _Outcome],
     policies: "PolicyCheck | None",
 ) -> _Outcome | AwaitingApproval:
-    """Call `apply`, and check the plan that the driver submits. `context.confirm` passes it to `check` below."""
+    """Call `apply`, and check the plan that the driver submits.
+
+    1. `apply` runs the driver, which makes its plan and passes it to `check`, through `context.confirm`.
+    2. `check` lets the driver continue or stops it, and keeps the plan in `permitted_plans` or `stopped_outcomes`.
+    3. The driver's outcome does not include the plan, so the details for the report are added from those lists.
+    """
     from nyl.units.execution import checked_plan
 
     permission = as_permission(allowed)
     needs_check = permission.needs_plan or permission.approved_digest or policies
     if not needs_check:
         return apply()
-    # `check` runs inside the driver, and leaves its plans here for the code after `apply`.
-    stopped_plans: list[LimitExceeded] = []
+    stopped_outcomes: list[LimitExceeded] = []
     permitted_plans: list[Planned] = []
 
     def check(submitted: Planned, render_text: Callable[[], str] | None) -> Failed | AwaitingApproval | None:
@@ -54,23 +59,22 @@ def apply_confirmed(
         planned = checked_plan(unit, context, lambda: submitted)
         if isinstance(planned, Failed):
             return replace(planned, started=False)
-        objection = _objection(permission, planned, context, policies)
-        if objection is None:
+        failure_or_stop = _failure_or_stop(permission, planned, context, policies)
+        if failure_or_stop is None:
             permitted_plans.append(planned)
             _log_differing_values(planned, permission, context)
             return None
-        if isinstance(objection, Failed):
-            return objection
+        if isinstance(failure_or_stop, Failed):
+            return failure_or_stop
         # The plan's text is rendered only now, for the person who has to approve it.
         shown = _with_text(unit, context, submitted, render_text) or planned
-        stopped_plans.append(_stopped_outcome(objection, shown, context))
+        stopped_outcomes.append(_stopped_outcome(failure_or_stop, shown, context))
         return AwaitingApproval(planned.digest)
 
     context.check_plan = check
     outcome = apply()
-    if stopped_plans and isinstance(outcome, AwaitingApproval):
-        # The driver passes on only the digest. The report also needs the reason and the plan.
-        return stopped_plans[-1]
+    if stopped_outcomes and isinstance(outcome, AwaitingApproval):
+        return stopped_outcomes[-1]
     # With --no-destroy, a publication reports the objects that it removed.
     if permission.lists_removals and permitted_plans and isinstance(outcome, Succeeded):
         context.warnings.extend(removal_warnings(unit.environment, unit.name, permitted_plans[-1].resources or ()))
@@ -100,11 +104,11 @@ def apply_within(
     planned = plan()
     if isinstance(planned, Failed):
         return replace(planned, started=False)
-    objection = _objection(permission, planned, context, policies)
-    if isinstance(objection, Failed):
-        return objection
-    if objection is not None:
-        return _stopped_outcome(objection, planned, context)
+    failure_or_stop = _failure_or_stop(permission, planned, context, policies)
+    if isinstance(failure_or_stop, Failed):
+        return failure_or_stop
+    if failure_or_stop is not None:
+        return _stopped_outcome(failure_or_stop, planned, context)
     # Files that the plan left behind must not affect the execution.
     if failed := reset_checkout(context):
         return replace(failed, started=False)
@@ -127,10 +131,10 @@ def _with_text(
     return planned if isinstance(planned, Planned) else None
 
 
-def _objection(
+def _failure_or_stop(
     permission: Permission, planned: Planned, context: UnitContext, policies: "PolicyCheck | None"
 ) -> Failed | Stop | None:
-    """Return the failure or the stop that keeps a plan from being applied."""
+    """Return `Failed` if a policy rejects the plan, a `Stop` if it needs an approval, or None if it may be applied."""
     if policies is None:
         return check_change(planned, permission, ())
     results = policies.enforce(planned, context, permission)
@@ -140,9 +144,8 @@ def _objection(
 
 
 def _log_differing_values(planned: Planned, permission: Permission, context: UnitContext) -> None:
-    """Name the attributes whose values differ from the reviewed plan."""
-    reviewed = permission.ceiling
-    if attributes := differing_attributes(planned, reviewed):
+    """Name the attributes whose values differ from `permission.ceiling`, the plan that a person has reviewed."""
+    if attributes := differing_attributes(planned, permission.ceiling):
         context.sink(context.masker.mask(f"nyl: these values differ from the earlier plan: {enumerated(attributes)}"))
 
 

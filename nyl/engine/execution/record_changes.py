@@ -43,8 +43,8 @@ def changed_without_running(
         return False
     if recorded.spec != document.spec or recorded.resolved_spec != document.resolved_spec:
         return True
-    has_other_teardown_obstacles = recorded.readiness != document.readiness
-    if has_other_teardown_obstacles or recorded.execution_key != document.execution_key:
+    teardown_obstacles_changed = recorded.readiness != document.readiness
+    if teardown_obstacles_changed or recorded.execution_key != document.execution_key:
         return True
     # The unit was deployed from uncommitted files with --worktree, and the source is now an ordinary commit.
     if is_snapshot_ref(recorded.source_revision) and not is_snapshot_ref(document.source_revision):
@@ -91,7 +91,8 @@ def step_warnings(
     facts = RunFacts.dry_run(prepared.name, prepared.source)
     for name, recorded in _current_scripts(prepared, resolutions, ledger).items():
         document = desired_document(facts, prepared.units[name], resolutions[name], recorded)
-        # Omit `step_files`, because unsafe files alone never cause a new document. An edit of the spec still does.
+        # The warning says which files the steps will use. With unsafe files, nyl keeps the stored document, and so the
+        # old files, unless something else calls for a new document, such as an edit of the spec.
         keeps_recorded_commit = not changed_without_running(recorded, document)
         if warning := prepared.step_files.warning(recorded, document, is_kept=keeps_recorded_commit):
             yield warning

@@ -204,8 +204,8 @@ def condition_checkpoint(
 ) -> Checkpoint:
     """Return the checkpoint of failed or uncertain work.
 
-    From `recorded`, it keeps the receipt, the claims, a teardown's progress, and any *repair*: the record that a person
-    changed the unit with `nyl exec`.
+    From `recorded`, it keeps the receipt, the claims, a teardown's progress, and any record that a person changed
+    the unit with `nyl exec` (`repair_of`, which is unrelated to drift repairs).
     """
     condition = _condition(facts, document, outcome, now, work)
     receipt = recorded.receipt if recorded else None
@@ -256,8 +256,8 @@ def drift_repaired(ended: Mapping[str, Ended]) -> tuple[str, ...]:
     repaired = []
     for name, result in ended.items():
         decision = result.started.decision
-        is_repair = decision.drifted and not decision.forced
-        if is_repair and isinstance(result.outcome, Succeeded):
+        is_drift_repair = decision.drifted and not decision.forced
+        if is_drift_repair and isinstance(result.outcome, Succeeded):
             repaired.append(name)
     return tuple(sorted(repaired))
 

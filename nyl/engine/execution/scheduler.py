@@ -56,6 +56,7 @@ class _Wave:
     evaluations: dict[str, Callable[[], None]] = field(default_factory=dict)
     """The pending evaluations, by unit. When such a unit gets a slot, its evaluation runs instead of the unit."""
     stopped: bool = False
+    """Whether the wave starts no more units. The running ones still finish, and their results are pushed."""
 
     def enqueue(self, names: Iterable[str], depth: int = 0) -> None:
         """Add units to the queue. A unit that returns to it keeps its position."""
@@ -116,8 +117,8 @@ class Scheduler:
             progress = WaveStarted(self.facts.environment, len(ready), agenda.done(finished), agenda.total(finished))
             self._listener(progress)
             wave = self._run_wave(agenda, ready)
-            # If results are still unrecorded, their push has failed, which ends the run.
-            if not self.outcome.unrecorded:
+            all_results_pushed = not self.outcome.unrecorded  # otherwise a push has failed, which ends the run
+            if all_results_pushed:
                 # Decide again on the wave's units, the newly held ones and their consumers. This can make more units
                 # ready, because an agenda may leave some for the next wave, as it does with inspections.
                 wave_units = wave.depths.keys()
@@ -165,7 +166,7 @@ class Scheduler:
             self._push_and_start(dequeued, wave)
 
     def _collect(self, wave: _Wave) -> list[str]:
-        """Record and return the finished units, waiting for one if there is nothing else to do."""
+        """Add the finished units' results to the ledger and return their names. Wait for one if otherwise idle."""
         has_work = self._has_unpushed_changes or self._can_dequeue(wave)
         results = wave.dispatcher.ended(self._cancellation, wait=not has_work, linger=self._batching.linger)
         for result in results:
@@ -207,7 +208,6 @@ class Scheduler:
             self._stop_wave(wave)
 
     def _stop_wave(self, wave: _Wave) -> None:
-        """Start no more units. Those that are running continue, and their results are still recorded."""
         wave.stopped = True
         wave.waiting.clear()
         withdrawn = wave.dispatcher.withdraw()
@@ -250,7 +250,7 @@ class Scheduler:
         self._has_unpushed_changes = True
 
     def _push_and_start(self, names: Collection[str], wave: _Wave) -> None:
-        """Push the unrecorded results with the start records of `names`, and then start or evaluate each unit."""
+        """Push the new results with the start records of `names`, and then start or evaluate each unit."""
         starting = {name: wave.agenda.begin(name) for name in names if name not in wave.evaluations}
         to_evaluate = [name for name in names if name not in starting]
         if not self._push_if_needed(starting, to_evaluate, wave):
@@ -286,9 +286,9 @@ class Scheduler:
         if not is_prevented:
             self._start(started, wave)
             return
-        # The push skips the start record of a unit in `ledger.holds`, the holds that `nyl hold` sent to this run.
-        # It writes the record in all other cases: the run has stopped, the hold is in the state, or the hold was sent
-        # under the unit's former name.
+        # Only a start record that was pushed needs revoking. `ledger.holds` has the holds that `nyl hold` sent to this
+        # run, and the push itself omits the records of those units. It does write the record if the run has stopped,
+        # if the hold is already in nyl's state, or if the hold was sent under the unit's former name.
         has_start_record = name not in ledger.holds
         if has_start_record:
             self._revoke_start_record(name)
@@ -302,10 +302,11 @@ class Scheduler:
         revoked = frozenset(self._revoked_start_records)
         uncollected = wave.dispatcher.succeeded
 
-        def new_results() -> dict[str, Checkpoint]:
-            # While it retries the push, the session saves these results locally, in case the job is killed. `pop` only
-            # avoids saving one twice: `Dispatcher.ended` still returns it. Slot threads add entries, so copy the keys.
-            return {name: wave.agenda.checkpoint(uncollected.pop(name)) for name in list(uncollected)}
+        def take_late_results() -> dict[str, Checkpoint]:
+            # Units can succeed while the session retries this push. It then calls this function, and saves the results
+            # locally in case the job is killed. `pop` keeps it from saving one twice, but `_collect` still gets each.
+            names = list(uncollected)  # a copy, because slot threads add entries
+            return {name: wave.agenda.checkpoint(uncollected.pop(name)) for name in names}
 
         batch = Batch(
             checkpoints=dict(self.outcome.unrecorded),
@@ -314,7 +315,7 @@ class Scheduler:
             withdrawn=revoked,
             approvals=approvals,
             shortens=True,  # the deadline may move closer, so that a killed job blocks other runs for less time
-            later=new_results,
+            later=take_late_results,
         )
         self._has_unpushed_changes = False
         if not self._send_batch(batch, wave.agenda.ledger):

@@ -1,4 +1,4 @@
-"""The agenda that executes the ready units. The `Resolver` decides each unit's status.
+"""The *agenda*, or scheduler's work list, that executes the ready units. The `Resolver` decides each unit's status.
 
 Suppose that `db` is ready, and that `app` depends on it. The scheduler calls the methods of `Executions` in this order:
 
@@ -54,10 +54,7 @@ class Executor(Protocol):
 
 
 class Executions(Struct, frozen=True):
-    """Executes the ready units, limited to `only` if given.
-
-    `begin` adds an entry to each of the two private dictionaries, which `checkpoint` reads when the unit ends.
-    """
+    """Executes the ready units, limited to `only` if given."""
 
     facts: RunFacts
     units: Mapping[str, CheckedUnit]
@@ -72,9 +69,9 @@ class Executions(Struct, frozen=True):
     """For a preview: reads a new unit's Terraform state before it starts, so that it adopts no existing resources."""
     is_preview: bool = False
     _replaced_documents: dict[str, DesiredUnit | None] = {}
-    """The documents that the start records replaced."""
+    """Each unit's desired document from before `begin`. `checkpoint` needs it when the unit ends."""
     _producer_receipts: dict[str, list[Receipt]] = {}
-    """The result of `_receipts_of_read_states` for each unit, when it started."""
+    """For each unit, the receipts of the producers whose Terraform states it may read, as they were at `begin`."""
 
     @property
     def ledger(self) -> Ledger:
@@ -102,7 +99,8 @@ class Executions(Struct, frozen=True):
         """Yield the selected units without a current receipt, including those that still wait for a producer."""
         for name, resolution in self.resolver.resolutions.items():
             is_selected = not self.only or name in self.only
-            if is_selected and not resolution.decision.readable:  # `readable` means that its receipt is current
+            has_current_receipt = resolution.decision.readable
+            if is_selected and not has_current_receipt:
                 yield self.units[name]
 
     def advance(self, name: str) -> Unblocked:
@@ -131,12 +129,12 @@ class Executions(Struct, frozen=True):
         document = self._start_record(unit, resolution, recorded, observed)
         document, probe_failure = self._reserve_claims(document, recorded, observed)
         if self.is_preview and not self._is_refused(name):
-            # List this version of a script among its attempts, so that the preview can tear it down even if it fails.
+            # A failed script may have created resources. Keep a copy of its spec, so that the preview can remove them.
             document = with_teardown_copy(document, observed)
         decision = resolution.decision
-        # The driver's plan is checked against this permission. With --plan, for example, `limit` has what was reviewed.
+        # Combine the unit's approval, if any, with the run's `limit`, such as the reviewed changes of --plan.
         permission = allowed_change(approval=decision.approval, limit=decision.limit)
-        reverts_manual_changes = decision.restores  # after drift, or with --reapply
+        reverts_manual_changes = decision.restores  # after drift or with --reapply; drivers see both as `drifted`
         last_results = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=reverts_manual_changes)
         changed = changes_of(unit, resolution, self.ledger)
 
@@ -147,7 +145,6 @@ class Executions(Struct, frozen=True):
         return Started(self.facts.environment, unit, document, decision, run, changed)
 
     def _receipts_of_read_states(self, unit: CheckedUnit, resolution: Resolution) -> list[Receipt]:
-        """Return the receipts of the producers whose Terraform states a unit may read."""
         addresses = read_producers(unit.rendered, self.facts.environment)
         producers = [resolution.producers.get(address) for address in addresses]
         return [each.receipt for each in producers if isinstance(each, ProducerReceipt)]
@@ -161,7 +158,7 @@ class Executions(Struct, frozen=True):
         document = with_secret_ranges(self.facts, document)
         # Add the last success and the attempts since, because the resources of each may exist.
         document = start_record(document, recorded, observed)
-        # For a unit with `forwardOnly: true`, add the commit of its receipt, which a rollback must not go behind.
+        # A rollback must not take a unit with `forwardOnly: true` behind the commit of its receipt, so add that commit.
         previous_commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
         if previous_commit is not None:
             document = replace(document, previous_commit=previous_commit)

@@ -45,7 +45,7 @@ def condition_warnings(
 
     The optional arguments choose the commands in the fixes:
 
-    * `teardowns` lists the units whose teardown continues although they are declared. Their fix offers to abandon it.
+    * `teardowns` lists the declared units that still have an unfinished teardown. Their fix offers to abandon it.
     * `source` is the Environment's `spec.source`.
     * `request` is the command that continues a teardown.
     * `is_rollback` marks a rollback or its plan.

@@ -29,24 +29,25 @@ class WithheldVariables(Struct, frozen=True):
     """Whether the user can edit the unit's spec. That is not so for a unit from nyl's state, as in a teardown."""
 
     def check_before_start(self, about_to_start: Start) -> tuple[list[Diagnostic], Failed | None]:
-        """Return the warnings, and the failure of a unit that must not start without a variable."""
-        from_driver = Preflight()
+        """Return warnings, and a failure if the unit must not start. `about_to_start` has its spec and operation."""
+        # 1. Ask the driver which withheld variables matter to its tool. Without this optional method, none does.
+        findings = Preflight()
         if ask_driver := getattr(self.unit.driver, "check_before_start", None):
-            from_driver = ask_driver(about_to_start, self.context)
+            findings = ask_driver(about_to_start, self.context)
         advice = self._advice()
-        errors = [f"{each.problem}: {advice.fix(each)}" for each in from_driver.withheld if each.stops]
+        # 2. Fail if the unit would change other resources than the operator meant, as without `TF_WORKSPACE`.
+        errors = [f"{variable.problem}: {advice.fix(variable)}" for variable in findings.withheld if variable.stops]
         if errors:
-            # Without `TF_WORKSPACE` or a `-target`, the unit would change other resources than the operator meant.
             return [], Failed(FailureCategory.VARIABLES, retryable=True, message=". ".join(errors), started=False)
+        # 3. Warn about the driver's other variables, and those that select a cluster or an account, such as KUBECONFIG.
         workspace = self.invocation.workspace
-        # These variables select a cluster or an account, such as KUBECONFIG.
-        selecting_target = withheld_targets(about_to_start.spec, workspace.environ, workspace.config.runner_variables)
-        warnings = [advice.warning(each) for each in (*selecting_target, *from_driver.withheld)]
+        target_variables = withheld_targets(about_to_start.spec, workspace.environ, workspace.config.runner_variables)
+        warnings = [advice.warning(variable) for variable in (*target_variables, *findings.withheld)]
         if self.is_editable:
-            # These are problems in the unit's declaration.
-            warnings += from_driver.warnings
-        # Fail if this job lacks a GitHub secret that the unit needs. The driver lists those that its tool ignores.
-        return warnings, about_to_start.failure(from_driver.unused)
+            warnings += findings.warnings  # problems in the unit's declaration, which only an edit can fix
+        # 4. Fail if this job lacks a GitHub secret that the unit requests, unless the tool would ignore that secret.
+        missing_secret_failure = about_to_start.failure(unused=findings.unused)
+        return warnings, missing_secret_failure
 
     def named_in_output(self, failed: Failed, earlier: Iterable[Diagnostic]) -> list[Diagnostic]:
         """Warn about the withheld variables that a failed tool's output names, unless an `earlier` warning does."""
@@ -54,14 +55,14 @@ class WithheldVariables(Struct, frozen=True):
             return []  # The output is the policy's, which `spec.env` does not affect.
         about_unit = [each for each in earlier if each.unit in (self.unit.name, None)]
         warned = {name for each in about_unit for name in each.variables}
-        # The context adds variables of its own, such as TMPDIR.
+        # Skip the variables that nyl sets for the unit itself, such as TMPDIR.
         candidates = self.context.withheld.difference(self.context.variables, warned)
         named = withheld_in_output(failed.detail, candidates, self.context.runner_variables)
         warnings = (self._advice().warning(each) for each in named)
         return [replace(each, environment=self.environment, unit=self.unit.name) for each in warnings]
 
     def _advice(self) -> Choices:
-        """Return the ways in which the user can pass a variable to the unit, which determine a warning's fix."""
+        """Return the object that words a warning's fix, from the ways in which this unit can receive a variable."""
         rendered = self.invocation.rendered.get(self.environment)
         if self.is_editable and rendered is not None:
             return Choices.of(self.unit.rendered, rendered.environment, rendered.project.config)

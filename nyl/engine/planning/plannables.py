@@ -161,8 +161,8 @@ def _plannable_teardown(recorded: RecordedUnit | NylError, deletions: Deletions)
         executor.claims.plan_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))
 
     # As in a run, the policies do not check a teardown again after it has removed a part of the unit.
-    is_resumed = is_partly_removed(document, deletions.ledger.observed_of(unit.name))
-    policy_subject = None if is_resumed else document
+    has_removed_part = is_partly_removed(document, deletions.ledger.observed_of(unit.name))
+    policy_subject = None if has_removed_part else document
     return Plannable(
         unit,
         recorded.place,

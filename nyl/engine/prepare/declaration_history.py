@@ -4,8 +4,9 @@ Suppose that one commit gives `db` the `deletionPolicy` Retain, and the next del
 ran the first commit, only the history shows that `db` must not be torn down. A `Declaration` is the unit's YAML
 document in one commit, with its policy, labels and former names.
 
-`DeclarationHistory` finds a unit's last declarations, and the commits that add, remove or disable it. It walks a
-`_CommitGraph` with a `_UnitReader`, which loads a commit's `_CommitDeclarations` only if they can differ.
+`DeclarationHistory` finds the commits that add, remove or disable a unit, and its `Lineage`: the last declaration on
+each merged branch. `_CommitGraph` lists the commits to search, and `_CommitDeclarations` loads the project of one. That
+is slow, so `_UnitReader` skips the commits whose changes cannot affect the unit.
 """
 
 import posixpath
@@ -54,7 +55,7 @@ class DeclarationHistory:
     def lineage(self, unit: UnitIdentity, commit: str) -> Lineage | None:
         """Search back from a commit for a unit's last declarations, or return None if the history is unavailable.
 
-        Each merged branch can have its own. A shallow clone is deepened as needed. Raises NYL-REMOTE-UNAVAILABLE.
+        A shallow clone is deepened as needed. Raises NYL-REMOTE-UNAVAILABLE.
         """
         if declaration := self.selected(unit, commit):
             return Lineage(newest={commit: declaration})
@@ -64,8 +65,7 @@ class DeclarationHistory:
                 self._graphs[commit] = _CommitGraph(self._workspace, commit)
             history = self._graphs[commit]
             lineage = self._search(unit, history)
-            # `roots` are the commits at which the search ran out of parents. If a shallow clone hides their parents,
-            # those may still declare the unit.
+            # The search ran out of parents at `roots`. If a shallow clone hides some there, they may declare the unit.
             if history.is_complete(lineage.roots):
                 return lineage
             del self._graphs[commit]  # Its graph lacks the commits that the next fetch adds.
@@ -84,19 +84,19 @@ class DeclarationHistory:
     ) -> bool:
         """Return whether a branch, such as a hotfix, has added, removed or disabled a unit since it forked.
 
-        Suppose that a hotfix forks from main at A, and adds B and C. Then `bases`, the merge bases, are `[A]`, and
-        `tip` is C. `source` is C too, or with --worktree a snapshot of C with the uncommitted changes.
+        If a hotfix forks from main at A and adds B and C, then `bases`, the merge bases, are `[A]`, and `tip` is C.
+        `source` is the commit to deploy: C, or with --worktree a snapshot of C with the uncommitted changes.
 
         Without `bases`, all history counts. A shallow clone is deepened as needed, and unavailable history counts as a
         change. Raises NYL-REMOTE-UNAVAILABLE.
         """
         at_source = _names_and_enabled(self.under_any_name(unit, names, source))
-        # First compare the ends of the branch: C with A. Without a base, compare `source` with `tip`. That finds
-        # uncommitted changes, which the search below does not cover.
-        starts = bases or [tip]
-        if all(_names_and_enabled(self.under_any_name(unit, names, commit)) != at_source for commit in starts):
+        # 1. Compare `source` with A. Only this step sees uncommitted changes, so without a base, compare it with C.
+        earlier_commits = bases or [tip]
+        at_earlier = (_names_and_enabled(self.under_any_name(unit, names, commit)) for commit in earlier_commits)
+        if all(each != at_source for each in at_earlier):
             return True
-        # Equal ends can hide a change, as when B adds the unit and C removes it. So check each commit too.
+        # 2. Check each commit of the branch too, because A and C are equal if B adds the unit and C removes it.
         refs = self._remote.refs
         for _ in deepening(refs, tip):
             history = _CommitGraph(self._workspace, tip, *bases)
@@ -124,10 +124,10 @@ class DeclarationHistory:
                 yield commit
 
     def inherited(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
-        """Return whether the history of the commit `other` includes the Retain that the unit has in `retaining`.
+        """Return whether the commit `other` has inherited the Retain that the unit has in the commit `retaining`.
 
-        If so, a Teardown in `other` was set on purpose, and overrides the Retain. The history includes it if `other`
-        descends from `retaining`, or if the unit already had Retain where the two commits forked.
+        It has if it descends from `retaining`, or if the unit already had Retain where the two commits forked. If the
+        unit has no Retain in `other`, someone has then removed it on purpose, and `retaining` is merely outdated.
         """
         base = self.merge_base(retaining, other)
         if base is None:
@@ -281,12 +281,12 @@ class _CommitGraph:
         self._order = list(self.graph)
         self._words: dict[str, frozenset[str]] = {}
         self._api_groups = [version.partition("/")[0].encode() for version in (RESOURCES, *workspace.kinds.groups())]
-        roots = [commit for commit, parents in self.graph.items() if not parents]
-        self._shallow_roots = {commit for commit in roots if lacks_parents(workspace.repository, [commit])}
+        parentless = [commit for commit, parents in self.graph.items() if not parents]
+        self._with_hidden_parents = {commit for commit in parentless if lacks_parents(workspace.repository, [commit])}
 
-    def is_complete(self, roots: tuple[str, ...]) -> bool:
+    def is_complete(self, commits: tuple[str, ...]) -> bool:
         """Return whether none of these commits has parents that a shallow clone hides."""
-        return self._shallow_roots.isdisjoint(roots)
+        return self._with_hidden_parents.isdisjoint(commits)
 
     def changed_words(self, commit: str) -> frozenset[str]:
         """Return the names of the YAML, JSON and nyl.toml files that differ between a commit and its child.

@@ -63,7 +63,7 @@ def claim_problems(claimants: Iterable[Claimant], environments: Collection[str])
 def has_claims(driver: Driver | None, spec: Data | None = None) -> bool:
     """Return whether a unit's driver reports claims. A Command has claims only if it sets `spec.claims`.
 
-    A run reads the other environments' states to check claims, and a Command without any must not depend on them.
+    Checking claims fails if another environment's state is unreadable, which must not stop a Command that has none.
     """
     if driver is None or not callable(getattr(driver, "claims", None)):
         return False

@@ -167,7 +167,7 @@ def _unit_inputs(declared: UnitCommits, selection: InputSelection, digests: Mapp
             digest = digest_bytes(f"symlink {digest}".encode())
         is_unused = (source, file.path) in selection.unused
         hashed_files.append(InputFile(file.name, digest, file.executable, source, unused=is_unused))
-        # A clone has the unused files anyway, whereas a private checkout must list them.
+        # An *unused* file matches a glob but is not in the key. A clone has it anyway; a private checkout must list it.
         if selection.is_private or not is_unused:
             paths[source].append(file.path)
     rendered = declared.unit.rendered

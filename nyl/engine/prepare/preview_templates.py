@@ -64,8 +64,10 @@ def template_problems(
     if template.requires_claims:
         teardown_problems = [_missing_claims_error(unit) for unit in unclaimed]
     else:
-        # Many correct scripts also run in a declared environment, so only `nyl preview up` (`name`) warns about those.
-        also_deployed_in = _declared_environment_by_unit(project) if name else {}
+        # A script that also runs in a declared environment may share its resources, but is often correct. So
+        # `nyl validate` does not warn about that, and only `nyl preview up` does.
+        is_real_preview = bool(name)
+        also_deployed_in = _declared_environment_by_unit(project) if is_real_preview else {}
         teardown_problems = list(_sharing_warnings(unclaimed, check.units[second_name], also_deployed_in))
     input_problems = check_inputs(first, units)
     return _with_template_name(template, [*input_problems, *claim_conflicts, *teardown_problems])
@@ -99,8 +101,7 @@ def _claim_conflicts(
     declared_units = declared_claimants(project, project.folder, tree, workspace.driver_of)
     sample_units = declared_claimants(project, project.folder, tree, workspace.driver_of, samples)
     conflicts = claim_problems((*declared_units, *sample_units), [sample.name for sample in samples])
-    # Both samples can have the same conflict with a declared environment, so report only each unit's first conflict.
-    # A dict keeps the last value of a key, so it is filled in reverse.
+    # Both samples can have the same conflict, so keep only each unit's first. In reverse, it overwrites the others.
     first_by_unit = {conflict.unit: conflict for conflict in reversed(conflicts)}
     return reversed(first_by_unit.values())
 
@@ -163,7 +164,7 @@ def _sharing_warnings(
         if spec["teardown"] != second_spec.get("teardown") or selects_by_environment(spec, second_spec):
             continue
         if unit.name in also_deployed_in:
-            # Different `values` or `env` prove nothing here, because the teardown may ignore them.
+            # Warn even if the samples' `values` or `env` differ, because the teardown may ignore them.
             yield _sharing_warning(unit, f"removing a preview deletes the resources of {also_deployed_in[unit.name]}")
         elif teardown_inputs(spec) == teardown_inputs(second_spec):
             yield _sharing_warning(unit, "each preview deletes only its own resources")

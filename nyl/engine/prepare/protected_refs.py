@@ -6,7 +6,8 @@ Those refs are `spec.protectedRefs`, or else the default branch. The check has t
    `unconfirmed`. If the clone's refs lack the commit, it asks the remote at once.
 2. After the next fetch, `confirm_reachable` checks the noted commits again, because a force push may have removed one.
 
-A *pattern* is a full ref, a glob such as `refs/heads/release/*`, or `HEAD` for the remote's default branch.
+A *pattern* is a full ref, a glob such as `refs/heads/release/*`, or `HEAD` for the remote's default branch. If a spec
+pins a commit with `commit` and `revision`, that revision counts like a protected ref, and is passed in `revisions`.
 """
 
 import shlex
@@ -28,14 +29,15 @@ from nyl.project.resources import Environment, EnvironmentSource
 def require_reachable(remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]) -> None:
     """Raise NYL-SOURCE-UNREACHABLE unless a protected ref or one of `revisions` contains the commit."""
     patterns = _allowed_patterns(remote, environment, revisions)
-    if is_ancestor(remote.repository, commit, remote.presumed_tips(patterns)):
+    tips_in_clone = remote.presumed_tips(patterns)
+    if is_ancestor(remote.repository, commit, tips_in_clone):
         remote.confirm_later(environment.name, commit, revisions, patterns)
     else:
         _require_reachable_on_remote(remote, environment, commit, revisions)
 
 
 def confirm_reachable(workspace: Workspace, environment: Environment) -> None:
-    """Take the second step, usually with the refs that came with the state. Raises NYL-SOURCE-UNREACHABLE."""
+    """Check the noted commits again, usually with refs fetched along with the state. Raises NYL-SOURCE-UNREACHABLE."""
     for commit, revisions in sorted(workspace.unconfirmed.pop(environment.name, ())):
         remote = SourceRemote(workspace)
         fetched_tips = remote.fetched_tips(_allowed_patterns(remote, environment, revisions))
@@ -44,13 +46,13 @@ def confirm_reachable(workspace: Workspace, environment: Environment) -> None:
 
 
 def check_allowed_source(workspace: Workspace, environment: Environment, commit: str) -> None:
-    """Fetch a commit and take both steps. Raises NYL-SOURCE-UNREACHABLE unless the environment may run from it."""
+    """Fetch a commit, check it and confirm it. Raises NYL-SOURCE-UNREACHABLE unless the environment may run from it."""
     fetch_allowed_commit(SourceRemote(workspace), environment, commit)
     confirm_reachable(workspace, environment)
 
 
 def fetch_allowed_commit(remote: SourceRemote, environment: Environment, commit: str) -> None:
-    """Fetch a commit, and take the first step unless the environment allows unprotected sources."""
+    """Fetch a commit, and call `require_reachable` unless the environment allows unprotected sources."""
     if remote.objects.resolve(commit) is None and not environment.allow_unprotected_source:
         fetch_nearby(remote.refs, commit, remote.presumed_tips(protected_patterns(remote, environment)))
     if not remote.has_commit(commit):
@@ -93,7 +95,7 @@ def _require_reachable_on_remote(
     ref_names = list(dict.fromkeys(map(remote.spelled, sorted(result.searched) or patterns)))
     fix = _unreachable_fix(remote, environment, patterns)
     advice = "" if revisions else _plan_advice(remote, environment, commit, ref_names)
-    # If the commit was purged because of a secret, pushing it would publish the secret again.
+    # The fix says to push the commit. Add a caution if history may have been rewritten, such as to purge a secret.
     if environment.source.promotion_path or remote.has_dropped_history(commit, result.searched):
         advice = Sentence(advice, IF_REWRITTEN)
     raise NylError(

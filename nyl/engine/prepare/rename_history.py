@@ -52,7 +52,7 @@ class RenameHistory(Struct):
         with suppress(NylError):
             if remote.has_commit(recorded) and _connect_histories(remote, recorded, tip):
                 # List the commits that change a `movedFrom` line, and their parents, which still have a deleted one.
-                # Both sides of `recorded...source` count, so that a rollback finds the renames that it undoes.
+                # Both sides of `recorded...tip` count, so that a rollback finds the renames that it undoes.
                 files = (f":(top)*{suffix}" for suffix in SUFFIXES)
                 options = ("--format=%H %P", "--no-patch", "--no-show-signature", "--full-history", "--no-textconv")
                 log = remote.repository.git("log", *options, "-GmovedFrom", f"{recorded}...{tip}", "--", *files)
@@ -62,7 +62,7 @@ class RenameHistory(Struct):
         return None
 
     def _renames_at(self, commit: str) -> Iterator[_Rename]:
-        with suppress(NylError):  # an invalid commit was never deployed
+        with suppress(NylError):  # no environment can have deployed the names in an invalid commit
             project = self.workspace.project_at(commit)
             if environment := project.environments.get(self.environment):
                 units = project.render_adding(environment, Problems()).units.values()

@@ -90,7 +90,7 @@ def _match_globs(
     matches: dict[str, tuple[MatchedFile, ...]] = {}
     for glob in files.globs:
         excluded = None if _lists_directories(files) else content.excluded_by(glob)
-        if excluded is None:  # not a `!` glob
+        if excluded is None:  # a directory, or a glob without `!`
             matches[glob] = _match_glob(glob, files, content, tree, ignore_file)
             continue
         if not matches:

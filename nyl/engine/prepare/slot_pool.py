@@ -92,7 +92,7 @@ class Slot(Struct):
 
             self.checkouts[key] = CheckoutSlot(self.folder / str(len(self.checkouts)), repository, self.environ)
         clones = request.with_filter_settings(request.clones(all_submodules=all_submodules))
-        # The checkout keeps the stored bytes of an unavailable file that the unit may read.
+        # These files pass through a Git filter. Leave out those that the unit may read as Git has stored them.
         filtered = {
             path: result
             for path, result in request.filtered_contents(clones).items()

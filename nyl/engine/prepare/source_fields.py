@@ -33,6 +33,7 @@ class UnitSources(Struct, dict=True):
     workspace: Workspace
     environment: Environment
     source: Source
+    """The run's source commit."""
     repositories: Mapping[str, GitRepository]
     remotes: dict[str | None, SourceRemote] = {}
     """By URL, which is None for the project's repository."""
@@ -63,7 +64,7 @@ class UnitSources(Struct, dict=True):
         return self.workspace.content(self.source.commit)
 
     def content(self, url: str | None, source: SourceField) -> CommitContent:
-        """Return the files of a source field, whose repository is `url`. Raises NylError if they are unavailable."""
+        """Return the files of the field `source` in the repository `url`. Raises NylError if they are unavailable."""
         if url is None and source.revision is None:
             return self._source_commit_files
         commit = self._commit(url, source)

@@ -1,7 +1,7 @@
 """Select an environment's source commit, and find the newer commits of its branch.
 
-Suppose that `prod` has `source: {revision: stable}`. `watch_sources` adds `stable` to the command's first fetch, so
-that one fetch serves all environments. `decide_source` then returns its *tip*, the commit that it points to:
+Suppose that `prod` has `source: {revision: stable}`. `watch_sources` *watches* `stable`: it adds it to the first fetch,
+which thus serves all environments. `decide_source` then returns its *tip*, the commit that it points to:
 
 | The environment has | Source commit | Must be on |
 | --- | --- | --- |
@@ -46,7 +46,7 @@ class Source(Struct, frozen=True):
     override: str | None = None
     snapshot: WorktreeSnapshot | None = None
     is_proposal: bool = False
-    """Whether the commit is only planned and not deployed, even if `proposal` is None, as for a base branch's tip."""
+    """Whether the commit is planned but not deployed: that of `proposal`, or another, such as a base branch's tip."""
     promotion: PromotionRecord | None = None
     """The record of the promotion that supplied the commit, if any."""
     proposal: Proposal | None = None
@@ -164,14 +164,15 @@ def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_o
     For example, if `commit` is on the default branch, which has since moved to commit B, the result is `{B: "HEAD"}`.
 
     A commit can be on several branches. `_candidate_tip_groups` yields them, the likeliest first, and the first group
-    that contains the commit is used. Each tip was read no earlier than the state commit `as_of`.
+    that contains the commit is used. `as_of` is the commit of nyl's state that the run has read. A tip that was fetched
+    before it is fetched again, because the state may record the deployment of a newer commit.
     """
     for group in _candidate_tip_groups(remote, environment, commit, as_of):
         refs_at_commit = {ref for ref, tip in group if tip == commit}
         other_tips = [(ref, tip) for ref, tip in group if tip != commit]
         if refs_at_commit:
-            # A ref that points to the commit is its branch, so ignore the other refs. That branch can still be ahead:
-            # offline, it is listed with both its local tip and its fetched one.
+            # If `main` points to the commit, that is its branch, so ignore other refs. Still keep other tips of `main`:
+            # offline, the group has both the local `main` and the fetched one, which may be ahead.
             other_tips = [(ref, tip) for ref, tip in other_tips if ref in refs_at_commit]
         ahead = {tip: ref for ref, tip in other_tips if precedes(remote.repository, remote.refs, commit, tip, ())}
         group_contains_commit = bool(refs_at_commit or ahead)

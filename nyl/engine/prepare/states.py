@@ -42,7 +42,7 @@ _COORDINATION_REFS = f"{_WILDCARD_LOCATION.coordination_prefix}/*"
 _DEFAULT_REFS = RefPatterns(
     tips=(_WILDCARD_LOCATION.desired_ref, _WILDCARD_LOCATION.observed_ref), complete=(_COORDINATION_REFS,)
 )
-"""The refs of every state at a default location, declared or not. Only `complete` refs need their history."""
+"""The refs of every state at a default location. A fetch needs the history of `complete`, but not that of `tips`."""
 _PREVIEW_PATTERNS = RefPatterns(tips=(f"{PREVIEW_REFS}*",), complete=(_COORDINATION_REFS,))
 _GONE_OR_FOREIGN = (Code.STATE_MISSING, Code.STATE_MOVED, Code.STATE_FOREIGN)
 
@@ -56,7 +56,7 @@ class States(Struct, dict=True):
     `nyl state publish` pushes them. Most callers need `read` or `store`. These methods open a state:
 
         By Environment   By name and location   Opens
-        store            -                      The remote state, or with --local the local copy.
+        store            -                      The remote state, unless work is unpublished. With --local, the copy.
         unchecked        unchecked_at           The same, but without the check for unpublished work.
         online           store_at               The remote state, even with --local.
         local            -                      The local copy, even without --local.
@@ -116,8 +116,8 @@ class States(Struct, dict=True):
     def undeclared_states(self) -> dict[str, StateLocation]:
         """Like `undeclared_locations`, but omit states that were deleted or moved, or belong to another project.
 
-        With --local, this lists only the states that the clone has already fetched. If the remote cannot be read, it
-        lists those too, but does not check which project they belong to.
+        With --local, the candidates are the states that the clone has already fetched. If the remote cannot be read,
+        those same candidates are returned without checking which project they belong to.
         """
         self.batch_all()
         try:
@@ -296,8 +296,9 @@ class States(Struct, dict=True):
             origin = own_remote(workspace)
         online = self._open(name, location, origin)
         if not isinstance(origin, Remote):
-            return online
-        # Until the copy has unpublished work, it shows the remote's last known commits, which `online` reads offline.
+            return online  # Without a remote, the state is already local and needs no copy.
+        # Until the copy has unpublished work, it shows the commits that the remote's state refs had when this clone
+        # last saw them. `read_known_tips` returns those without a fetch.
         read_known_tips = online.access.seen.newest_known_tips
         copy = LocalCopy(origin.repository, origin.description, followed=online.refs.state, seen=read_known_tips)
         return self._open(name, location, copy, is_local=True)

@@ -256,10 +256,10 @@ def _check_producers(
     for address in sorted(unit.required, key=str):
         known = producers.in_environment_of(address)
         if known is None or address.unit not in known:
-            owner = _declared_environment_with(address, scope) if environment.is_preview else None
+            found_in = _declared_environment_with(address, scope) if environment.is_preview else None
             report(
                 unreadable_producer_error(unit.rendered, environment, scope.unreadable(address.unit))
-                or unknown_producer_error(address, unit.rendered, environment.name, known, scope.environments, owner)
+                or unknown_producer_error(address, unit.rendered, environment.name, known, scope.environments, found_in)
             )
             continue
         producer = known[address.unit]
