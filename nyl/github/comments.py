@@ -121,7 +121,7 @@ def same_text(stored: str | None, body: str) -> bool:
 
 def own_comments(github: GitHub, target: CommentTarget) -> "list[IssueComment]":
     """Return the comments of the token's account, with any key. Raises client errors."""
-    return _Thread(github, target, "").account_comments()
+    return _Thread(github, target, key="").account_comments()
 
 
 def existing_comment(github: GitHub, target: CommentTarget, key: str) -> "IssueComment | None":
@@ -165,8 +165,8 @@ class _Thread:
     def create(self, body: str) -> Upserted:
         """Create the comment, in at most two attempts.
 
-        GitHub may have created it even if its response is unclear. `ask` would simply retry, so use `send`, and look
-        for the comment before trying again.
+        GitHub may have created it even if its response is unclear. `GitHub.ask` would retry and create a second
+        comment. So use `GitHub.send`, which does not retry, and look for the comment before trying again.
         """
         retried = False
         while True:

@@ -72,14 +72,14 @@ def capture(repository: Repository, base: str | None, exclude: Path | None = Non
             f"{repository.git_dir} is a bare repository, so there is no working tree to capture.",
             "run the command in a checkout, or without --worktree",
         )
-    excluded = _subdirectory_path(root, exclude)
+    cache_path = _subdirectory_path(root, exclude)
     from tempfile import TemporaryDirectory
 
     with TemporaryDirectory(prefix="nyl-index-", dir=repository.git_dir) as folder:
         index_env = {"GIT_INDEX_FILE": str(_copy_index(repository, Path(folder)))}
-        if excluded:
-            _reject_tracked_cache(repository, excluded, index_env)
-        _add_all(repository, excluded, index_env)
+        if cache_path:
+            _reject_tracked_cache(repository, cache_path, index_env)
+        _add_all(repository, cache_path, index_env)
         files = os.fsdecode(repository.checked("ls-files", "-z", "--cached", env=index_env)).split("\0")[:-1]
         _reject_unfiltered(repository, root, base, files, index_env)
         tree = repository.checked("write-tree", env=index_env).decode().strip()
@@ -146,8 +146,8 @@ def _reject_tracked_cache(repository: Repository, folder: str, index_env: dict[s
         )
 
 
-def _add_all(repository: Repository, excluded: str, index_env: dict[str, str]) -> None:
-    arguments = ("add", "--all", "--", ":(top)", *_exclusion(repository, excluded))
+def _add_all(repository: Repository, cache_path: str, index_env: dict[str, str]) -> None:
+    arguments = ("add", "--all", "--", ":(top)", *_exclusion(repository, cache_path))
     result = repository.git(*arguments, env=index_env)
     # If a filter fails and is not `required`, Git stages the unencrypted file and exits with code 0.
     if "external filter" in result.stderr:

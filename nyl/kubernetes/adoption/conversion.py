@@ -1,10 +1,11 @@
 """Convert Argo CD Applications to project files in memory, for `nyl discover`.
 
-Each Application has a `ConversionOutcome`, which `convert` fills in. An error in one Application skips only that one.
+Each Application has a `ConversionOutcome`, which `convert` fills in. An error skips only that Application: its outcome
+then has a `problem` and no `draft`, so the later steps ignore it.
 
 1. Validate the Application, and choose a *target*: the DeploymentTarget that deploys to its cluster.
 2. Build a `Draft` of its Release. Put it in a *group*, a directory of Releases with the same Argo CD settings.
-3. Render the draft once. That reveals its namespaces, its errors, and whether it deploys other Applications.
+3. Render the draft once, as a *trial*. That reveals its namespaces and errors, and whether it deploys Applications.
 4. Check the drafts together, for errors in the resulting project and for objects that two of them render.
 
 A `ReviewNote` warns the user that a Release may differ from its Application. With `disables=True`, the Release is
@@ -109,7 +110,7 @@ def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
 
 
 def _publication_url(trial: TrialRendering) -> str | None:
-    """Return None to publish to the project's remote, or else the URL that the Applications suggest, or `.`."""
+    """Return a new target's `repoURL`: None to use the project's remote, or else this repository's guessed URL."""
     if trial.remote_url:
         return None
     return trial.assumed_url or "."
@@ -164,7 +165,7 @@ def _empty_draft(application: Application, redacted_fields: Sequence[str]) -> Dr
 def _generated_applications(session: RenderSession, choice: TargetChoice) -> Iterator[tuple[str, str]]:
     """Yield the namespace and name of each Application that an existing target generates.
 
-    Releases that a group lists in `source.exclude`, as it does until their review, count too.
+    An earlier `nyl discover` lists the Releases that await review in their group's `source.exclude`. They count too.
     """
     if choice.existing is None:
         return

@@ -30,18 +30,18 @@ def assign_group_directories(session: RenderSession, outcomes: Sequence[Conversi
     groups: dict[tuple[str, str, str], list[Draft]] = {}
     for outcome in outcomes:
         if outcome.draft and outcome.target:
-            project = outcome.draft.application.spec.project
+            argocd_project = outcome.draft.application.spec.project
             settings = json.dumps(outcome.settings, sort_keys=True)
-            groups.setdefault((outcome.target.name, project, settings), []).append(outcome.draft)
+            groups.setdefault((outcome.target.name, argocd_project, settings), []).append(outcome.draft)
     target_names = {*session.declarations.targets, *(target for target, _, _ in groups)}
     root = _groups_directory(session)
     existing_entries = {path[len(root) + 1 :].partition("/")[0] for path, _ in session.tree.under(root)}
     taken = {*session.declarations.groups, *existing_entries}
     # If several groups want the same name, the largest gets it without a suffix.
     for key in sorted(groups, key=lambda key: (-len(groups[key]), key)):
-        target, project, _ = key
+        target, argocd_project, _ = key
         drafts = groups[key]
-        name = resource_name(f"{target}-{project}" if len(target_names) > 1 else project)
+        name = resource_name(f"{target}-{argocd_project}" if len(target_names) > 1 else argocd_project)
         if name in taken and len(drafts) == 1:
             name = resource_name(f"{name}-{drafts[0].name}")
         name = unique_name(name, taken)
@@ -51,7 +51,7 @@ def assign_group_directories(session: RenderSession, outcomes: Sequence[Conversi
 
 
 def _groups_directory(session: RenderSession) -> str:
-    """Return the parent directory for new groups. One with files but no groups is avoided: Argo CD may sync it."""
+    """Return the parent directory for new groups. Skip one that has files but no groups: Argo CD may be syncing it."""
     tree = session.tree
     group_files = [group.location.file for group in session.declarations.groups.values()]
     for name in _PREFERRED_DIRECTORIES:
@@ -106,8 +106,7 @@ class _ProjectDefinitions:
     """
 
     def __init__(self, session: RenderSession) -> None:
-        # The AppProject's name -> its definition's name.
-        self._names = {
+        self._definition_of = {
             (definition.manifest.get("metadata") or {}).get("name", name): name
             for name, definition in session.declarations.projects.items()
         }
@@ -116,9 +115,9 @@ class _ProjectDefinitions:
         """Return a group's `projectRef` field, and the definition if it is new."""
         if project in ("", "default"):
             return {}, []
-        if project in self._names:
-            return {"projectRef": self._names[project]}, []
-        name = self._names[project] = unique_name(resource_name(project), self._names.values())
+        if project in self._definition_of:
+            return {"projectRef": self._definition_of[project]}, []
+        name = self._definition_of[project] = unique_name(resource_name(project), self._definition_of.values())
         spec: dict[str, Any] = {"management": ProjectManagement.EXTERNAL.value}
         if name != project:
             spec["manifest"] = {

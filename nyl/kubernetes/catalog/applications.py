@@ -105,8 +105,8 @@ def catalog_application(context: CatalogContext) -> Manifest | None:
     if name is None:
         return None
     prune_policy = ResourcePolicy(settings.get("selfPrunePolicy", ResourcePolicy.CONFIRM))
-    # `Orphan` adds no finalizer. This Application is one of its own resources, so with a finalizer, deleting it would
-    # delete every workload and then wait for its own deletion.
+    # The default, `Orphan`, adds no finalizer. This Application is one of its own resources, so with a finalizer,
+    # deleting it would delete every workload and then wait for its own deletion.
     deletion = ApplicationDeletionPolicy(settings.get("applicationDeletionPolicy", ApplicationDeletionPolicy.ORPHAN))
     annotations = _merge_field("annotations", argocd.catalog_defaults, target.catalog)
     metadata = {

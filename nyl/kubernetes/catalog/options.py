@@ -43,7 +43,7 @@ def with_options(annotations: Mapping[str, str], options: Iterable[str], key: st
 
 
 def merged_options(options: Iterable[str], others: Iterable[str]) -> list[str]:
-    """Merge `Name=value` options in order. One in `others` replaces one in `options` with the same name."""
+    """Merge `Name=value` options in order. `options` are the defaults, and `others` override them by name."""
     by_key = {_option_name(option): option for option in options}
     by_key |= {_option_name(option): option for option in others}
     return list(by_key.values())

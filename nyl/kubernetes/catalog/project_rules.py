@@ -121,13 +121,13 @@ def _may_be_cluster(entry: _ArgoSpec, destination: _ArgoSpec) -> bool:
 def _denying_list(project: _ArgoSpec, obj: ObjectIdentity) -> str | None:
     """Return the whitelist or blacklist field that forbids the object, if any."""
     scope = "namespace" if obj.namespace else "cluster"
-    allowed = f"{scope}ResourceWhitelist"
-    denied = f"{scope}ResourceBlacklist"
+    whitelist = f"{scope}ResourceWhitelist"
+    blacklist = f"{scope}ResourceBlacklist"
     # Without a whitelist, Argo CD permits all namespaced kinds, but no cluster-scoped ones.
-    is_unrestricted = obj.namespace and project.get(allowed) is None
-    if not (is_unrestricted or _is_listed(project, allowed, obj)):
-        return allowed
-    return denied if _is_listed(project, denied, obj) else None
+    is_unrestricted = obj.namespace and project.get(whitelist) is None
+    if not (is_unrestricted or _is_listed(project, whitelist, obj)):
+        return whitelist
+    return blacklist if _is_listed(project, blacklist, obj) else None
 
 
 def _is_listed(project: _ArgoSpec, field: str, obj: ObjectIdentity) -> bool:

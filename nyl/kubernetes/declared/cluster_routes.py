@@ -2,7 +2,8 @@
 
 Differently named Cluster resources can describe one cluster. `ClusterRoute.shares_cluster` uses the first that applies:
 
-1. Both targets use one Argo CD, and their destinations have names there, such as `eu`. It compares the names.
+1. Both targets use one Argo CD, and their destinations have names there, such as `eu`. It compares the names, unless
+   `_names_decide` finds them inconclusive.
 2. Both Clusters have the same name, or the address of an API server. It compares those.
 3. It compares their kubeconfig contexts. A match is only an *assumption*, which `SharedContext` explains in messages.
 """
@@ -78,7 +79,7 @@ class ClusterRoute(Struct, frozen=True):
         """Check whether both targets' objects are in one cluster."""
         if self.shares_argocd(other) and self._names_decide(other):
             return _registered_name(self.cluster.destination) == _registered_name(other.cluster.destination)
-        return is_same_cluster(self._actual_cluster, other._actual_cluster)
+        return is_same_cluster(self._receiving_cluster, other._receiving_cluster)
 
     def _names_decide(self, other: "ClusterRoute") -> bool:
         """Check whether the destinations' names in one Argo CD are enough to tell if they are the same cluster."""
@@ -86,7 +87,8 @@ class ClusterRoute(Struct, frozen=True):
         other_name = _registered_name(other.cluster.destination)
         if name is None or other_name is None:
             return False
-        # If Argo CD deploys to other Clusters than its own, `eu` and `us` are different, even if they share a context.
+        # If Argo CD manages other Clusters than its own, two names such as `eu` and `us` count as two clusters. If each
+        # target instead deploys to the Cluster that runs its Argo CD, both names may refer to that one cluster.
         manages_other_clusters = self.cluster != self.argocd_cluster or other.cluster != other.argocd_cluster
         return name == other_name or manages_other_clusters
 
@@ -98,14 +100,14 @@ class ClusterRoute(Struct, frozen=True):
         """If `shares_cluster` is true only because two Clusters have the same context name, return those Clusters."""
         if not self.shares_cluster(other) or self._without_contexts.shares_cluster(other):
             return None
-        return SharedContext.of(self._actual_cluster, other._actual_cluster) or self.argocd_assumption(other)
+        return SharedContext.of(self._receiving_cluster, other._receiving_cluster) or self.argocd_assumption(other)
 
     @property
     def _without_contexts(self) -> "ClusterRoute":
         return ClusterRoute(replace(self.cluster, context=None), replace(self.argocd_cluster, context=None))
 
     @property
-    def _actual_cluster(self) -> Cluster:
+    def _receiving_cluster(self) -> Cluster:
         """The Cluster that receives the objects. For the destination `in-cluster`, it is the one that runs Argo CD."""
         is_in_cluster = _registered_name(self.cluster.destination) == _IN_CLUSTER
         return self.argocd_cluster if is_in_cluster else self.cluster

@@ -258,7 +258,7 @@ def _check_revision(revision: str, location: Location) -> None:
 
 
 def _source_path(document: GroupDocument, source: Mapping[str, Any], folder: str, location: Location) -> str:
-    """Return `source.path`, or else `applications/<group>`. See `GROUP_FILE_STEM` for another default."""
+    """Return `source.path`, or else the directory of a local `_application-group.yaml`, or `applications/<group>`."""
     if "path" in source:
         return local_path(source["path"], folder, location)
     directory, name = posixpath.split(document.location.file)

@@ -119,9 +119,9 @@ class GroupSpecCache:
         """Return line numbers relative to the spec's start, because specs with the same text share a cache entry."""
         return {pointer: spec.subject.line_of(pointer) - document.spec_line for pointer in _FIELDS_WITH_CACHED_LINES}
 
-    def _line(self, document: GroupDocument, lines: Mapping[str, int], pointer: str) -> int:
-        if pointer in lines:
-            return document.spec_line + lines[pointer]
+    def _line(self, document: GroupDocument, offsets: Mapping[str, int], pointer: str) -> int:
+        if pointer in offsets:
+            return document.spec_line + offsets[pointer]
         return spec_line(document, self._templates, pointer)
 
 

@@ -65,7 +65,7 @@ def select_target(declarations: Declarations, name: str | None) -> EffectiveTarg
     Raises NYL-TARGET-UNKNOWN and the errors of `effective_target`.
     """
     targets = declarations.targets
-    regular = [target.name for target in targets.values() if not _preview_template(target)]
+    regular = [target.name for target in targets.values() if not _preview_original(target)]
     candidates = regular or list(targets)
     if name is None and len(candidates) == 1:
         name = candidates[0]
@@ -165,16 +165,16 @@ def _overlap(one: DeploymentTarget, other: DeploymentTarget, own_url: str | None
     other_urls = spellings(other.publication.repository, own_url)
     if urls.isdisjoint(other_urls):
         return False
-    if _preview_template(one) or _preview_template(other):
+    if _preview_original(one) or _preview_original(other):
         # The ApplicationSet that deploys previews would take over the Applications of every other target on their
         # branch. Only previews of the same target can therefore share a branch.
-        return _preview_template(one) != _preview_template(other)
+        return _preview_original(one) != _preview_original(other)
     prefix = _comparable_prefix(one)
     other_prefix = _comparable_prefix(other)
     return prefix.startswith(other_prefix) or other_prefix.startswith(prefix)
 
 
-def _preview_template(target: DeploymentTarget) -> str | None:
+def _preview_original(target: DeploymentTarget) -> str | None:
     """For a target that previews copy, and for each of its copies, return that target's name. Otherwise None."""
     return target.name if target.is_template else target.copy_of
 
@@ -185,8 +185,8 @@ def _comparable_prefix(target: DeploymentTarget) -> str:
 
 
 def _overlap_error(one: DeploymentTarget, other: DeploymentTarget) -> NylError:
-    if original := _preview_template(one) or _preview_template(other):
-        rival = other if _preview_template(one) else one
+    if original := _preview_original(one) or _preview_original(other):
+        rival = other if _preview_original(one) else one
         return NylError(
             Code.TARGET_OVERLAP,
             f"{rival.location}: DeploymentTarget {rival.name} publishes to {rival.publication.revision}, so the "

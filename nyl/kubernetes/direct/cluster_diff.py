@@ -27,13 +27,13 @@ def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool
         if obj.schedule.phase is Phase.DEFINITIONS or obj.is_kept:
             continue  # Namespaces and CRDs were compared above, and an existing install hook is not applied again.
         lacks_crd = obj.kind in crd_kinds and not cluster.serves(obj.kind)
-        if obj.is_generated:
+        if obj.is_generated:  # Every apply creates a new one. If that set `differs`, the diff could never be empty.
             cluster.output.append(_as_added_file(obj, "created by every apply"))
         elif obj.identity.namespace in missing_namespaces or lacks_crd:
             cluster.output.append(_as_added_file(obj, "new"))
             differs = True
         elif obj.live and obj.schedule.reruns:
-            # An apply deletes this hook first, so a change to an immutable field is not an error.
+            # `nyl apply` reruns this hook by deleting and recreating it, so it may change an immutable field.
             differs |= _diff(cluster, [obj], _IMMUTABLE_ERRORS, "replaced")
         elif obj.kind in crd_kinds and definitions_differ:
             # The dry run uses the installed CRD, which may reject an object that the Release's CRD accepts.
@@ -58,13 +58,13 @@ def _missing_namespaces(cluster: LiveCluster, objects: Sequence[ClusterObject]) 
     return (external - existing) | {name for name, live in in_release.items() if live is None}
 
 
-def _diff(cluster: LiveCluster, objects: Sequence[ClusterObject], expected: Sequence[str] = (), note: str = "") -> bool:
-    """Run a server-side diff. Objects that fail with an `expected` message are printed in full with a note."""
+def _diff(cluster: LiveCluster, objects: Sequence[ClusterObject], accepted: Sequence[str] = (), note: str = "") -> bool:
+    """Run a server-side diff. Objects that fail with an `accepted` error are printed in full with `note`."""
     start = len(cluster.output)
     try:
         return cluster.submit(KubectlVerb.DIFF, objects, "--force-conflicts")
     except ClusterError as error:
-        if not any(message in str(error) for message in expected):
+        if not any(message in str(error) for message in accepted):
             raise
     # Discard the partial output. If there are several objects, diff them one by one to find those that fail.
     del cluster.output[start:]
@@ -72,7 +72,7 @@ def _diff(cluster: LiveCluster, objects: Sequence[ClusterObject], expected: Sequ
         cluster.output.append(_as_added_file(objects[0], note))
     else:
         for obj in objects:
-            _diff(cluster, [obj], expected, note)
+            _diff(cluster, [obj], accepted, note)
     return True
 
 

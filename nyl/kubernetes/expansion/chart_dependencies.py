@@ -46,7 +46,7 @@ def with_dependencies(
         cycle = " → ".join(map(str, (*parents, reference)))
         raise NylError(Code.CHART_REFERENCE, f"chart dependencies form a cycle: {cycle}.", "remove one of them")
     chart = load(reference)
-    directory = reference.name if reference.is_remote else chart.directory
+    directory = reference.name if reference.is_remote else chart.directory  # the chart's path in its repository
     if reference.origin in PACKAGED or directory.endswith(ARCHIVES):
         return chart
     is_dependency = bool(parents)
@@ -131,12 +131,12 @@ def _dependency_reference(
         return replace(parent, name=path) if parent.is_remote else ChartReference(ChartOrigin.LOCAL, f"/{path}")
     repository = locked.repository if declared.repository.startswith(_ALIAS_PREFIXES) else declared.repository
     version = declared.version if is_exact_version(declared.version) else locked.version
-    packaged = "use the packaged chart from its chart repository"
+    remote_fix = "use the packaged chart from its chart repository"
     if not is_single_version(version) or repository.startswith(_ALIAS_PREFIXES):
-        fix = packaged if parent.is_remote else "run `helm dependency update` and commit Chart.lock"
+        fix = remote_fix if parent.is_remote else "run `helm dependency update` and commit Chart.lock"
         raise NylError(Code.CHART_UNPINNED, f"{subject} (version {version!r}) is not locked in Chart.lock.", fix)
     if not repository.startswith(("https://", "http://", "oci://")):
-        fix = packaged if parent.is_remote else "run `helm dependency build` and commit the charts/ directory"
+        fix = remote_fix if parent.is_remote else "run `helm dependency build` and commit the charts/ directory"
         raise NylError(Code.CHART_REFERENCE, f"{subject} is not in an https://, oci:// or file:// repository.", fix)
     return chart_reference(repository, declared.name, version)
 
@@ -157,7 +157,10 @@ def _with_subchart(chart: FoundChart, subchart: FoundChart, declared: _Dependenc
 
 
 def _version_check(declared: _Dependency, subchart: ChartContent) -> str:
-    """Return a template that fails on a version mismatch, where Helm would silently ignore the dependency's alias."""
+    """Return a template that fails if the subchart's version is outside the range that Chart.yaml declares.
+
+    Helm matches a subchart to its declaration by name and version. Without a match, it silently ignores the `alias`.
+    """
     if not declared.version:
         return ""
     actual = str(chart_metadata(subchart, CHART_FILE).get("version"))

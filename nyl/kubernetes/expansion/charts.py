@@ -178,7 +178,8 @@ def _check_pin(reference: ChartReference, archive: bytes, title: str) -> None:
     version = version.text if isinstance(version, WrittenFloat) else str(version)
     if reference.origin is ChartOrigin.GIT or version.removeprefix("v") == reference.tag.removeprefix("v"):
         return
-    # The chart's version differs from the requested tag. That is an error only in these two cases.
+    # Another version is an error if a digest overrode the tag, or if Helm treated a short tag such as `1.4` as a range.
+    # An exact tag still selects one chart, whatever version its Chart.yaml states.
     if reference.origin is ChartOrigin.OCI and reference.digest and reference.tag:
         message = f"the digest of {title} belongs to version {version}."
         raise NylError(Code.DOWNLOAD_CHANGED, message, f"use the digest that `helm pull` prints for {reference.tag}")

@@ -9,8 +9,9 @@ A Release declares an input such as `replicas: {type: integer, default: 1}`. Its
 A target selects its Releases through ApplicationGroups ("groups"), so a Release's address is `<group>/<release>`.
 `resolve_inputs` resolves a whole target, which has no overrides. `resolve_release` resolves one Release.
 
-A `fromPublication` binding reads a "state file" from the branch to which the target is published. If the binding also
-has `carryFileFromWorktree`, nyl publishes that untracked "carry file" as the state file, which is then "carried".
+A `fromPublication` binding reads a "state file", such as `images.json`, from the branch to which the target is
+published. It is unrelated to nyl's state. With `carryFileFromWorktree`, the binding names an untracked local "carry
+file" too. nyl copies that to the branch as the state file, which is then called "carried".
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -165,7 +166,7 @@ class _Resolution:
 
     def __post_init__(self) -> None:
         self.parser = BindingParser(self.context)
-        self.problems = self.parser.problems
+        self.problems = self.parser.problems  # `parser.fail` adds to these, and lists the input in `parser.failed`.
         self.reader = SourceReader(self.context, self.sources)
 
     def check_and_read(self, bindings: Sequence[Binding]) -> dict[ReleaseAddress, dict[str, Bound]]:

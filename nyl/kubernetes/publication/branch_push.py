@@ -58,7 +58,7 @@ def push_tree_changes(
     point("after publication push")
     # A push can succeed although its response is lost, and a retry is then rejected because the branch has moved.
     if not result.accepted and not _was_pushed(place, commit, result):
-        # The rejection showed that the remote requires signatures, so the commit is written again with one.
+        # If the remote rejected the commit as unsigned, the push has set `is_required`. Write it again, now signed.
         if signing.is_required and not was_signing_required and go_on():
             return push_tree_changes(published, changes, message, committer, go_on)
         raise _push_error(place, published.commit, result)
@@ -94,9 +94,10 @@ def _push(refs: RefStore, update: RefUpdate, go_on: Callable[[], bool]) -> PushR
         if attempt > 1 and not go_on():  # The run may have been cancelled during the pause.
             break
         result = refs.push([update], go_on)
-        # If `push` itself had to retry, its first try may have succeeded. The caller checks that, so stop here.
-        is_rejected = result.statuses[update.ref] is RefStatus.REFUSED and result.tries == 1
-        if not is_rejected or explain_push_failure(result):
+        # `refs.push` has its own retries, counted in `tries`. If it needed one, an unanswered first try may have
+        # succeeded. The caller checks that, so stop here.
+        is_clearly_rejected = result.statuses[update.ref] is RefStatus.REFUSED and result.tries == 1
+        if not is_clearly_rejected or explain_push_failure(result):
             break
     return result
 

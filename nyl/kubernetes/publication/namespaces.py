@@ -64,7 +64,7 @@ def used_namespaces(
     old: TreeFiles, new: TreeFiles, application: TreeApplication, others: OtherUsers
 ) -> Iterator[UsedNamespace]:
     """Yield the Namespaces that leave an Application, and that Argo CD may delete while they are still in use."""
-    successor = new.applications.get(application.file)
+    successor = new.applications.get(application.file)  # the same Application in `new`, unless it is removed
     new_objects = new.contents[successor] if successor else {}
     names_by_path = {}  # An object's name is its path in the Application's directory: `namespace/shop.yaml`.
     for name, path in old.contents[application].items():

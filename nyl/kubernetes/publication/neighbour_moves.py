@@ -37,7 +37,8 @@ def keeps_application(neighbour: Neighbour, application: TreeApplication) -> boo
         return True
     if neighbour.declared.selection is None:
         # Its declarations cannot be read, so guess. Before a move, users set `applicationDeletionPolicy: Orphan`, which
-        # turns `cascades` off. Assume that such an Application is moving, and that any other stays.
+        # turns `cascades` off. Assume that such an Application is moving, and that any other stays. The catalog, which
+        # is the parent of all Applications, has `Orphan` by default, so it counts as staying.
         return application.cascades or application.is_catalog
     return str(application) in neighbour.declared.application_names
 
@@ -49,12 +50,11 @@ def keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     found = neighbour.files.objects[key]
     application = found.application
     remaining_application = application if keeps_application(neighbour, application) else None
-    is_rendered = neighbour.declared.selection is not None and _unrendered_application(neighbour, application) is None
-    if is_rendered:  # The declarations are known, and no longer have the object.
-        return False
-    # The Release cannot be rendered, so guess from the published object. Users protect an object before they move it,
-    # for example with `Prune=false`. Assume that a protected object is moving, and that any other stays. `is_lost` is
-    # true for an unprotected object, which Argo CD may delete if it leaves its Application.
+    has_declarations = neighbour.declared.selection is not None
+    if has_declarations and _unrendered_application(neighbour, application) is None:
+        return False  # Its Release renders or is gone, so the object's absence from `declared` is certain.
+    # The Release cannot be rendered, so guess. Users protect an object before they move it, such as with `Prune=false`.
+    # So assume that only an unprotected object stays. `is_lost` tests for that: Argo CD would delete it if it left.
     manifest = neighbour.files.manifests([found.path]).get(found.path)
     return manifest is not None and is_lost(manifest, application, remaining_application)
 

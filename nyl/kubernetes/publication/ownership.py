@@ -12,8 +12,8 @@ that `staging` is about to publish the Deployment `shop/web`. `checked_update` l
 `declared_conflicts` compares only the declarations, for `nyl validate`.
 
 Sometimes nyl only assumes that two Clusters are the same, because their kubeconfig contexts have the same name. Every
-message then explains this "assumption". If both targets already deploy the same Application or object, the assumption
-is doubtful, so further additions are only warnings. Deletions remain errors, because they cannot be undone.
+message then explains this "assumption". If both targets already publish the same Application or object, they may well
+be in different clusters. New conflicts are then only warnings. Deletions remain errors, because they cannot be undone.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -65,7 +65,7 @@ class _PublishedBy(Enum):
     NEIGHBOUR = auto()
     """This update would publish it a second time."""
     BOTH = auto()
-    """Separating them safely takes more publications, so this cannot be an error."""
+    """Only a warning: separating the targets safely takes further publications, which an error would block."""
 
     @property
     def severity(self) -> Severity:
@@ -101,7 +101,8 @@ def checked_update(
     conflicts = list(comparison.diagnostics())
     deployed_objects = comparison.old.objects.keys()
 
-    # `check_with_namespace_users` runs a check with the namespaces that neighbours use, apart from `deployed_objects`.
+    # Removing a Namespace also deletes the neighbours' objects in it. `check_with_namespace_users` therefore gives both
+    # checks below one more argument, which lists the neighbours' Applications in a namespace.
     namespace_problems = check_with_namespace_users(
         partial(namespace_removal_errors, old, new), neighbours, deployed_objects
     )
@@ -145,7 +146,7 @@ class _Comparison(Struct, frozen=True):
             conflicts = _first_as_warning(conflicts)
         return with_assumption(conflicts, assumption)
 
-    def _conflict(self, neighbour: Neighbour, key: ObjectKey) -> _PublishedBy | None:
+    def _classify_conflict(self, neighbour: Neighbour, key: ObjectKey) -> _PublishedBy | None:
         """Classify an object of the new tree, or return None if there is no conflict to report."""
         is_added = key not in self.old.objects
         if key not in neighbour.files.objects:
@@ -160,7 +161,7 @@ class _Comparison(Struct, frozen=True):
         for file, application in neighbour.files.applications.items():
             if file in self.old.paths and file in self.new.paths and keeps_application(neighbour, application):
                 return True
-        return any(self._conflict(neighbour, key) is _PublishedBy.BOTH for key in self._exclusive_objects())
+        return any(self._classify_conflict(neighbour, key) is _PublishedBy.BOTH for key in self._exclusive_objects())
 
     def _arrival_warnings(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         """Warn about objects that move to this target before the neighbour has published their removal."""
@@ -217,7 +218,7 @@ class _Comparison(Struct, frozen=True):
         """Yield one diagnostic per Application and type of conflict, listing the objects that the neighbour has too."""
         conflicts: dict[tuple[TreeApplication, _PublishedBy], dict[ObjectKey, FileFacts]] = {}
         for key in self._exclusive_objects():
-            if conflict := self._conflict(neighbour, key):
+            if conflict := self._classify_conflict(neighbour, key):
                 found = self.new.objects[key]
                 conflicts.setdefault((found.application, conflict), {})[key] = self.tree.files[found.path]
         name = self.tree.target.name

@@ -47,16 +47,17 @@ def check_with_namespace_users(
     neighbours: Sequence[Neighbour],
     ignored: Collection[ObjectKey] = (),
 ) -> list[Diagnostic]:
-    """Call `check(users)`, and return its diagnostics with any assumption that they depend on.
+    """Call `check(users)`, where `users` finds the neighbours' Applications in a namespace, and return its diagnostics.
 
-    `users("shop")` lists the neighbours' Applications in that namespace, as `["argocd/web of DeploymentTarget prod"]`.
-    The `ignored` objects, which this target deploys too, do not count as a neighbour's use of the namespace.
+    For example, `users("shop")` returns `["argocd/web of DeploymentTarget prod"]`. It skips the `ignored` objects,
+    which this target deploys too.
     """
     diagnostics = check(partial(_namespace_users, neighbours, ignored))
     assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
     if not diagnostics or assumption is None:
         return diagnostics
-    # Check again without the neighbours whose cluster is only assumed. Results that disappear depend on the assumption.
+    # nyl only assumes that some neighbours share this cluster, because their kubeconfig contexts have the same name.
+    # Check again without them. A diagnostic that disappears depends on that assumption, so its message must say so.
     certain_neighbours = [neighbour for neighbour in neighbours if not neighbour.cluster_assumption]
     certain = check(partial(_namespace_users, certain_neighbours, ignored))
     return [each if each in certain else assumption.explain(each) for each in diagnostics]

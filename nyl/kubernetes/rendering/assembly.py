@@ -4,8 +4,8 @@
     _nyl/namespaces/  generated Namespaces that belong to no Release
     _nyl/catalog/     the catalog: Argo CD's Applications and AppProjects, and a parent Application that syncs them
 
-A tree can also have *state files*, such as `images.json`, which contain values for the inputs of Releases. When it
-is written, it gets an *index*, which lists its files and the sources that they were rendered from.
+A tree can also have *state files*, such as `images.json`, which supply inputs to Releases and are unrelated to nyl's
+state. A written tree also has an *index*, which lists its files and the sources that they were rendered from.
 
 `TreeAssembly.tree` generates the Namespaces and the catalog, checks the list of all files for conflicts, and collects
 the warnings. It needs only each file's `FileFacts`: its hashes, the object in it, and its source line. The contents of
@@ -63,7 +63,7 @@ class _File(Struct, frozen=True):
 
 
 class TreeAssembly(Struct, frozen=True):
-    """The parts of a tree. `plan` has the target's declared Releases, and `releases` what each of them rendered."""
+    """The parts of a tree. `plan` is the target's list of declared Releases, and `releases` has their output."""
 
     plan: TargetReleases
     inputs: ResolvedInputs
@@ -141,11 +141,11 @@ class TreeAssembly(Struct, frozen=True):
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
-        # An error's fix may say to declare the namespace `shop-dev`. Previews need other namespaces, so with them, the
-        # fix replaces the target's name with a template: `shop-{{ target.metadata.name }}`.
-        name_to_template = self.plan.target.name if has_previews else None
+        # Only for error messages. A fix may tell the user to declare the namespace `shop-dev`. Each preview needs its
+        # own namespace, so if the project has previews, the fix suggests `shop-{{ target.metadata.name }}` instead.
+        target_name_in_fix = self.plan.target.name if has_previews else None
         try:
-            managed = managed_namespaces(self.namespace_users(), self.plan.groups, name_to_template)
+            managed = managed_namespaces(self.namespace_users(), self.plan.groups, target_name_in_fix)
         except NylError as error:
             problems.add(error)
             managed = ()

@@ -34,7 +34,7 @@ class CachedRelease(Struct, frozen=True):
     """Digest of each directory listing that affects the result."""
     helm: str
     """A fingerprint of the versions of Helm and Kustomize, or '' if the Release needs neither."""
-    is_reused: bool = False
+    is_reused: bool = False  # whether the files were copied from the published branch
 
 
 class ReleaseCache:

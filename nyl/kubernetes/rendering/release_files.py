@@ -84,13 +84,13 @@ class Placement:
             return manifest
         # `manifest.namespace` is the default that the object's chart sets, if any.
         default = manifest.namespace or self.rules.destination
-        if scope is None or default is None:
+        if scope is None or default is None:  # A kind of unknown scope may be cluster-wide.
             return manifest
         self._check_namespace(manifest, default)
         rest = {key: value for key, value in metadata.items() if key not in ("name", "namespace")}
         name_field = "name" if metadata.get("name") else "generateName"
-        placed = {name_field: metadata[name_field], "namespace": default, **rest}
-        return replace(manifest, value={**manifest.value, "metadata": placed})
+        new_metadata = {name_field: metadata[name_field], "namespace": default, **rest}
+        return replace(manifest, value={**manifest.value, "metadata": new_metadata})
 
     def _scope(self, kind: KindName) -> KindScope | None:
         scope = BUILT_IN_SCOPES.get(kind)

@@ -133,7 +133,7 @@ def build_policies(documents: Iterable[tuple[_Document, Location]]) -> dict[str,
 def build_preview(
     name: str, labels: Mapping[str, str], spec: Mapping[str, Any], location: Location, commit: str | None = None
 ) -> Environment:
-    """Build a preview from a template's labels and spec. It runs from `commit`, which need not be on any branch."""
+    """Build a preview that deploys `commit`, which need not be on any branch. Without one, it is only a sample."""
     return replace(
         _environment(name, labels, spec, location, {}),
         source=EnvironmentSource(commit=commit, is_preview=commit is not None),

@@ -52,7 +52,8 @@ def check_defaults(
 
 
 def _kinds_named(name: str, kinds: UnitKinds, used: Collection[tuple[str, str]]) -> list[UnitKind]:
-    """Find a kind in the built-in API version and those that its units use, or else in all installed ones."""
+    """Return the kinds that `[units.<name>]` may refer to. Several API versions can have a kind of that name."""
+    # Try the built-in version and those that the project's units use. If none has the kind, try all installed ones.
     versions = [UNITS, *(version for version, kind in used if kind == name and version != UNITS)]
     matches = [kind for version in versions if (kind := kinds.find(version, name)) is not None]
     return matches or [kind for version in sorted(kinds.groups()) if (kind := kinds.find(version, name)) is not None]
