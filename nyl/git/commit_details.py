@@ -67,6 +67,7 @@ def _commit_fields(
     formatting = ("--encoding=UTF-8", f"--format=%x00{'%x00'.join(fields)}")
     options = (*options, *formatting, "--ignore-missing", "--missing=allow-any", "--stdin")
     output = repository.checked("rev-list", *options, stdin=revisions.encode()).decode(errors="replace")
+    # The format starts with NUL, which tells its lines from the `commit <ID>` lines that `rev-list` adds.
     return [line.split("\0", len(fields))[1:] for line in output.split("\n") if line.startswith("\0")]
 
 

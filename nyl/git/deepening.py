@@ -92,6 +92,7 @@ def _path_back(graph: dict[str, tuple[str, ...]], tip: str, commit: str) -> list
     path = [tip]
     while path[-1] != commit:
         parents = graph[path[-1]]
+        # If a shallow clone hides the way to `commit`, jump there. The caller then fetches more history.
         path.append(next((parent for parent in parents if parent in descendants), commit))
     return path
 

@@ -60,10 +60,7 @@ def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> boo
 
 
 def is_known_ancestor(repository: Repository, commit: str, tip: str) -> bool:
-    """Like `is_ancestor`, but read a shallow clone's `CommitGraph` even if no search has recorded commits in it.
-
-    The graph knows the parents of boundary commits. In the module's example, C is therefore a known ancestor of D.
-    """
+    """Like `is_ancestor`, but always count the hidden parents of boundary commits, such as C in the example."""
     if _is_local_ancestor(repository, commit, [tip]):
         return True
     return repository.is_shallow and commit in CommitGraph(repository).ancestors(_peel_tags(repository, [tip]))
@@ -86,7 +83,7 @@ def search_history(
     if not repository.is_shallow:
         return False
     tips = _peel_tags(repository, tips)
-    last_requested_frontier: dict[str, int] = {}
+    previous_frontier: dict[str, int] = {}
     depths = chain(ROUND_DEPTHS, repeat(FULL_DEPTH))
     while True:
         # 1. Search the history that is known so far.
@@ -96,12 +93,13 @@ def search_history(
             return True
         commit_history = graph.ancestors([commit])
 
-        # 2. Find both frontiers, with their timestamps. A tip or `commit` that is still unknown has the timestamp 0.
+        # 2. Find both frontiers with `cut_off`, which maps their commits to timestamps. A tip or `commit` that is not
+        # in the graph yet must be fetched too, so it joins its frontier with the timestamp 0.
         unknown_tips = {tip: 0 for tip in tips if tip not in graph and tip not in commit_history}
         tip_frontier = graph.cut_off(tip_history, excluded=commit_history) | unknown_tips
         if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
             return False
-        if tip_frontier == last_requested_frontier:  # The previous round fetched none of their parents.
+        if tip_frontier == previous_frontier:  # The previous round fetched none of their parents.
             return None
         commit_frontier = graph.cut_off(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
 
@@ -111,19 +109,19 @@ def search_history(
         wanted = _commits_to_request(tip_frontier, commit_frontier, depth)
         outcome = remote.request_graph(wanted, request_depth(wanted, depth))
         remote_may_lack_commit = outcome is CommitFetch.MISSING and commit not in graph
-        # One unavailable commit fails the whole request, so retry with only the tips' frontier.
+        # One unavailable commit fails the whole request. It may be `commit`, so retry with only the tips' frontier.
         if outcome is not CommitFetch.FETCHED and wanted != tip_frontier.keys():
             wanted = set(tip_frontier)
             outcome = remote.request_graph(wanted, request_depth(wanted, depth))
-        # If the request succeeds without `commit`, the remote lacks `commit`. So the tips cannot descend from it.
+        # If that retry succeeds, the remote has the tips' history but not `commit`, so they cannot descend from it.
         if remote_may_lack_commit and outcome is CommitFetch.FETCHED:
             return False
         if outcome is CommitFetch.REJECTED and refs:
             remote.fetch_depth(FULL_DEPTH, *refs)
 
-        # 4. If the whole frontier was requested and is the same in the next round, the remote cannot supply more.
+        # 4. Let the next round detect a lack of progress. That proves nothing if only a part was requested.
         requested_whole_frontier = wanted >= tip_frontier.keys()
-        last_requested_frontier = tip_frontier if requested_whole_frontier else {}
+        previous_frontier = tip_frontier if requested_whole_frontier else {}
 
 
 def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:

@@ -78,7 +78,7 @@ def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[s
         return [commit]
     if search_history(remote, other, [commit]):
         return [other]
-    graph = CommitGraph(remote.repository)
+    graph = CommitGraph(remote.repository)  # The two searches have recorded both histories back to their fork.
     candidates = graph.heads(graph.ancestors([commit]) & graph.ancestors([other]))
     # A candidate may still be an ancestor of another candidate, through commits that neither search has fetched.
     return (base for base in candidates if not search_history(remote, base, set(candidates) - {base}))

@@ -99,7 +99,9 @@ class RemovalEvidence:
         has_inherited_retain = partial(self._history.inherited, unit)
         # None means that the policy depends on a declaration that cannot be rendered.
         policy = decide_policy(
-            newest=newest_policies, recorded=[(document.source_commit, recorded_policy)], inherited=has_inherited_retain
+            newest=newest_policies,
+            recorded=[(document.source_commit, recorded_policy)],
+            inherits_retain=has_inherited_retain,
         )
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN

@@ -58,27 +58,21 @@ class Decision(Struct, frozen=True):
     inspecting: bool = False
     """Whether the driver must first inspect the effects of an uncertain execution."""
     drifted: bool = False
-    """Whether the latest verification of the unit's receipt found drift.
-
-    It is false while the retry of a failed drift repair awaits approval, so that the unit is not `readable`.
-    """
+    """Whether `nyl verify` found drift. It is cleared if a drift repair has failed and its retry awaits approval."""
     repaired: bool = False
-    """Whether the receipt is current but `nyl exec` has changed the unit since."""
+    """Whether the receipt is current but `nyl exec` has changed the unit since. This is unrelated to drift repair."""
     forced: bool = False
     """Whether only --reapply makes the unit run."""
     restores: bool = False
     """Whether the driver is asked to revert manual changes too, because of drift or --reapply."""
     unsafe: bool = False
-    """Whether a later execution may need an approval, such as a repeated test or the retry after an inspection.
-
-    It is set only for a current or `inspecting` unit that is unsafe to repeat, has `spec.approval`, or had `nyl exec`.
-    """
+    """For a current or `inspecting` unit, whether repeating its test or its execution may need an approval."""
     approval: Consent | None = None
     """The --approve option that covers this execution, if any."""
     limit: Permission | None = None
     """What the execution may change. The plan that its driver submits is checked against it."""
     stop: Stop | None = None
-    """Why the unit does not run although it has work. Its `lifted_by` has the options that would let it run."""
+    """Why the unit does not run although it has work, and which options would let it run."""
 
     @property
     def awaits_drift_repair(self) -> bool:
@@ -91,6 +85,7 @@ class Decision(Struct, frozen=True):
     def readable(self) -> bool:
         """Whether the receipt is current, so that consumers may read it even if the unit has pending work."""
         if self.status is DecisionStatus.AWAITING_APPROVAL:
+            # These three flags mark work on a current unit. Any other work means that the receipt is out of date.
             return self.drifted or self.repaired or self.forced
         return self.status in (DecisionStatus.CURRENT, DecisionStatus.HELD, DecisionStatus.DRIFTED)
 
@@ -112,7 +107,7 @@ def decide(
     effects first (`INSPECT`), or wait (`MANUAL`). `inspected` is the result of such an inspection.
 
     `attempted` is whether an unsuccessful execution may have changed the resources since the receipt. With `retries`,
-    as in a preview, every failed or uncertain unit runs again. For `behavior_version`, see `outdated_reason`.
+    as in a preview, every failed or uncertain unit runs again. `behavior_version` only affects the reason's wording.
     """
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
@@ -125,8 +120,8 @@ def decide(
         return Decision(DecisionStatus.READY, Clauses(NO_RECEIPT))
     if receipt.execution_key != key:
         reason = outdated_reason(receipt, behavior_version)
-        # If an inspection found that an interrupted execution succeeded, the receipt is from that execution. The inputs
-        # have changed since, so the formerly uncertain unit runs again.
+        # An inspection that finds an interrupted execution complete replaces the unit's condition with a receipt. If
+        # the inputs have changed since that execution, the unit runs again, and still counts as recovering.
         was_uncertain = isinstance(inspected, Succeeded)
         return Decision(DecisionStatus.READY, reason, recovering=was_uncertain)
     # After the revert of a half-applied change, the key matches again, but the resources may not.
@@ -275,7 +270,8 @@ def _decide_condition(
 def _retry_reason(condition: Condition, key: str | None) -> str:
     reason = f"the last execution failed and may be retried: {condition.reason}"
     if key is not None and key != condition.execution_key:
-        # A `Phrase` has a second wording for people, who would take this error about earlier inputs for a failed fix.
+        # The stored error is about earlier inputs. A person who has just pushed a fix would read it as the fix having
+        # failed, so the second wording, which is the one that people see, leaves it out.
         return Clauses(Phrase(reason, "its inputs changed after the last execution failed"))
     if condition.category == FailureCategory.POLICY:
         return Clauses(Phrase(reason, f"{condition.reason} in the last run"))

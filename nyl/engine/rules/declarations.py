@@ -31,26 +31,26 @@ _FIELD = "deletionPolicy"
 def decide_policy(
     newest: Mapping[str, DeletionPolicy | None],
     recorded: Sequence[tuple[str, DeletionPolicy | None]],
-    inherited: Callable[[str, str], bool],
+    inherits_retain: Callable[[str, str], bool],
 ) -> DeletionPolicy | None:
     """Return a unit's deletion policy, or None if it depends on a declaration that cannot be rendered.
 
-    Suppose that the unit has Retain at commit R, and Teardown at commit T. `inherited(R, T)` returns whether the Retain
-    is in the history of T, because T descends from R or the unit already had Retain where the two forked.
+    `newest` has the policies of the newest declarations, by commit. `recorded` has the commit and the policy in nyl's
+    state. A Retain in either applies, unless a Teardown in `newest` supersedes it. Take Retain at commit R, and
+    Teardown at commit T:
 
-    * If it is, someone has changed Retain to Teardown, so Teardown applies.
-    * If it is not, T never had the Retain, as in a rollback or on an old branch, so Retain applies.
+    * If T descends from R, or the unit had Retain where the two forked, `inherits_retain(R, T)` is true. Someone has
+      changed Retain to Teardown, so Teardown applies.
+    * Otherwise, T never had the Retain, as in a rollback or on an old branch, so Retain applies.
 
-    `newest` has the policies of the newest declarations, by commit. `recorded` has the source commit and the policy
-    in nyl's state, which can play the part of R but not of T. A policy that cannot be rendered (None) is superseded
-    in the same way as Retain.
+    A policy is None if its declaration cannot be rendered. It might be Retain, so it must be superseded likewise.
     """
     teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
     policies_in_force = set[DeletionPolicy | None]()
     for commit, policy in (*newest.items(), *recorded):
         if policy is DeletionPolicy.TEARDOWN:
             continue
-        is_superseded = any(inherited(commit, later) for later in teardown_commits)
+        is_superseded = any(inherits_retain(commit, later) for later in teardown_commits)
         if not is_superseded:
             policies_in_force.add(policy)
     if DeletionPolicy.RETAIN in policies_in_force:
@@ -168,7 +168,7 @@ def can_change_policy(document: DesiredUnit) -> bool:
 
     The policy is final in three cases:
 
-    * The unit is a tombstone. The exception is a unit that a branch lacks but has not removed (`spared_since`).
+    * The unit is a tombstone, unless it became one only because a hotfix lacks it (see `spared_since`).
     * The unit has no incarnation, because it has never run or was torn down.
     * Its teardown was requested or has started.
     """
@@ -185,7 +185,7 @@ def spared_since(document: DesiredUnit) -> str | None:
     Suppose that a hotfix branches off before `db` was added. It lacks `db`, but did not remove it, so `db` is *spared*.
     It stays as a tombstone until a commit declares or removes it.
     """
-    # nyl 0.3.0 does not clear the stored value when the unit returns, or is later removed with Retain. Ignore it then.
+    # nyl 0.3.0 leaves `spared_since` set after the unit has returned, or has then been removed with Retain.
     if not is_tombstone(document) or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return None
     return document.spared_since

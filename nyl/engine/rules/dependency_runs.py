@@ -29,14 +29,17 @@ def with_dependency_runs(
 
     Run IDs differ between environments, so they stay out of the consumer's key.
     """
-    runs = {str(address): run for address in rerun_dependencies(spec) if (run := followed_run(receipt_of(address)))}
+    runs = {
+        str(address): run for address in rerun_dependencies(spec) if (run := last_execution_run(receipt_of(address)))
+    }
     return structs.replace(inputs, dependency_runs=runs) if runs else inputs
 
 
-def followed_run(receipt: Receipt | None) -> str | None:
-    """Return the run ID that `with_dependency_runs` records, or None if the dependency's receipt is missing or too old.
+def last_execution_run(receipt: Receipt | None) -> str | None:
+    """Return the run that last executed a `rerun: true` dependency, or None if its receipt is missing or too old.
 
-    Earlier nyl versions recorded no `dependency_runs`. Counting their runs as new would rerun consumers on an upgrade.
+    A receipt without `dependency_runs` is from a nyl version that recorded no run IDs, in consumers' receipts either.
+    Returning its run would make that ID look new, and so rerun the consumers after an upgrade.
     """
     return receipt.run if receipt and receipt.dependency_runs is not None else None
 
@@ -51,14 +54,14 @@ def with_followed_runs(
     runs = {}
     for address, producer in producers.items():
         name = str(address)
-        run = _run_to_record(name, producer, receipt, key)
+        run = _run_id_for_reader(name, producer, receipt, key)
         if run is not None:
             runs[name] = run
     return structs.replace(inputs, dependency_runs={**inputs.dependency_runs, **runs}) if runs else inputs
 
 
-def _run_to_record(producer_name: str, producer: Receipt, reader: Receipt | None, reader_key: str) -> str | None:
-    """Return the run ID to record for a producer. It is `outputs_run`, with two exceptions for older receipts."""
+def _run_id_for_reader(producer_name: str, producer: Receipt, reader: Receipt | None, reader_key: str) -> str | None:
+    """Return the producer's `outputs_run`, unless that would rerun an up-to-date reader with an older nyl's receipt."""
     if reader is None or reader.execution_key != reader_key:  # The reader runs in any case.
         return outputs_run(producer)
     recorded_run = (reader.dependency_runs or {}).get(producer_name)
@@ -88,8 +91,8 @@ def _missed_change(reader: Receipt, producer: Receipt) -> bool:
 def rerun_reason(inputs: InputRecord, receipt: Receipt | None) -> str:
     """Name the dependencies with `rerun: true` that have executed since a receipt, or return ""."""
     recorded = (receipt.dependency_runs or {}) if receipt else {}
-    # Compare run IDs, not names, so that renaming a dependency reruns nothing. Count the IDs, because one run can
-    # execute several dependencies.
+    # Compare run IDs, not names, so that renaming a dependency reruns nothing. Count the IDs: if `db` and `cache` now
+    # both have run 7, and the receipt has it only once, one of them is new.
     new_runs = Counter(inputs.dependency_runs.values()) - Counter(recorded.values())
     names = [name for name, run in inputs.dependency_runs.items() if run in new_runs and recorded.get(name) != run]
     return f"{enumerated(names)} ran again" if names else ""

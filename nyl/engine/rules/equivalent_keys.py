@@ -32,14 +32,13 @@ def key_for_receipt(
 ) -> str:
     """Return the execution key, or the receipt's key if only unused files or `sensitive` marks differ.
 
-    Marking an output as `sensitive` changes the key, and leaving the mark out of the hash would invalidate existing
-    receipts. Instead, this tries the keys that the spec may have had without some of its marks. A unit that is safe to
-    repeat just runs.
+    `recorded` is the unit's desired document in nyl's state. Existing keys include the `sensitive` marks, so the hash
+    cannot leave them out. Instead, this removes marks from the spec until its key matches the receipt's. It skips that
+    search for a unit that is safe to repeat (`CONVERGE`), which just runs again.
     """
     key = execution_key(driver, spec, inputs)
     if receipt is None or receipt.execution_key == key:
         return key
-    # Earlier releases hashed files that the unit does not use. An upgrade alone must not run it again.
     if differs_only_in_unused_files(driver, spec, inputs, receipt, recorded):
         return receipt.execution_key
     if not _sensitive_outputs(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
@@ -59,8 +58,8 @@ def differs_only_in_unused_files(
     if unused and receipt.execution_key == key_with_unused_files(driver, spec, inputs, lambda _path: True):
         return True
 
-    # Otherwise, hash the `recorded` document again without the unused files, and compare that with the present key.
-    # This requires that the document produced the receipt, and that the driver has not changed since.
+    # Otherwise, use the old inputs in `recorded`, the desired document in nyl's state: hash them without the unused
+    # files, and compare that with the present key. They must have produced the receipt, and with the same driver.
     if recorded is None or recorded.execution_key != receipt.execution_key:
         return False
     if receipt.behavior_version != driver.behavior_version or recorded.unit.kind != driver.kind:
@@ -94,19 +93,21 @@ def as_last_executed(
     """Return the spec without the reruns that a nyl upgrade has added, if that reproduces the receipt's key.
 
     Suppose that the Terragrunt unit `app` has a `dependency` block for `db`. nyl derives a `dependsOn` entry with
-    `rerun: true` from it, and `derived` has the receipt of `db`. Earlier versions added no such entry, so they computed
-    another key. `app` read the outputs anyway, so its receipt stays valid until `db` runs again.
+    `rerun: true` from it. Earlier versions added no such entry, so they computed another key. `app` read the outputs
+    anyway, so its receipt stays valid until `db` runs again. In any other case, the spec is returned unchanged.
 
-    In any other case, the spec is returned unchanged.
+    `derived` has the receipts of the producers of such entries, here `db`. `recorded` and `observed` are the documents
+    of `app` in nyl's state.
     """
     receipt = observed.receipt if observed else None
-    last_deployed = last_success(recorded, observed) if recorded and derived else None
-    if last_deployed is None or receipt is None:
+    deployed_document = last_success(recorded, observed) if recorded and derived else None
+    if deployed_document is None or receipt is None:
         return resolved_spec
-    # Remove a rerun only if the deployed spec lacked it, and its producer had finished before the unit last started.
-    deployed_keys = set(dependency_keys(last_deployed.resolved_spec).values())
+    # Each rerun entry has its producer's execution key. The upgrade added the entry if the last deployed spec lacked
+    # that key, although the producer had finished before the unit started.
+    known_rerun_keys = set(dependency_keys(deployed_document.resolved_spec).values())
     already_read = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
-    keys_added_by_upgrade = {producer.execution_key for producer in already_read} - deployed_keys
+    keys_added_by_upgrade = {producer.execution_key for producer in already_read} - known_rerun_keys
     if not keys_added_by_upgrade:
         return resolved_spec
     earlier_spec = without_reruns(resolved_spec, keys_added_by_upgrade)

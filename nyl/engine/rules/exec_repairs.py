@@ -97,7 +97,7 @@ def stored_command(kind: str, arguments: tuple[str, ...]) -> tuple[str, ...]:
     # The second word counts too, for mistakes such as `state import` and `terraform import`.
     if kind not in TERRAFORM_KINDS or "import" not in words[:2]:
         return arguments
-    if given[given.index("import") + 1 :] in ((), ("-help",)):
+    if given[given.index("import") + 1 :] in ((), ("-help",)):  # There is no ID to hide.
         return arguments
     address = next(filter(_RESOURCE_ADDRESS.fullmatch, words), "<address>")
     return ("import", address, "<id>")

@@ -29,7 +29,7 @@ _NEUTRAL_COMMON = frozenset(
         "movedFrom",
     }
 )
-_NEUTRAL_UNLESS_REDEFINED = ("attestations", "forwardOnly")
+_NEUTRAL_UNLESS_REDEFINED = ("attestations", "forwardOnly")  # A driver may have its own fields with these names.
 
 
 def execution_key(driver: Driver, resolved_spec: Mapping[str, Any], inputs: InputRecord) -> str:
@@ -64,8 +64,8 @@ def keyed_spec(driver: Driver, spec: Mapping[str, Any], sources: Iterable[str]) 
 
     Neutral fields are excluded. So are pinned commits, because the key includes the content read from them.
     """
-    common = (name for name in _NEUTRAL_UNLESS_REDEFINED if name in spec and not defines_field(driver, name))
-    excluded = _NEUTRAL_COMMON.union(driver.neutral_fields, common)
+    not_redefined = (name for name in _NEUTRAL_UNLESS_REDEFINED if name in spec and not defines_field(driver, name))
+    excluded = _NEUTRAL_COMMON.union(driver.neutral_fields, not_redefined)
     kept = {name: value for name, value in spec.items() if name not in excluded}
     # `env.allowEmptySecrets` is neutral too. If `env` has nothing else, the key is that of a spec without `env`.
     if "allowEmptySecrets" in kept.get("env", ()):

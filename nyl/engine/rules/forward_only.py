@@ -27,8 +27,9 @@ def forward_only_commit(
     receipt = observed.receipt if observed else None
     if recorded is None or receipt is None:
         return None
-    # Suppose that the unit succeeded at commit A, never ran at B, and failed at C. `source_commit` is then C, but a
-    # rollback to B must still run the unit. So return A, which a forward-only unit keeps in `previous_commit`.
+    # After a failed execution, `source_commit` is the commit that failed, and a rollback to a commit that is still
+    # newer than the receipt's must run the unit. `previous_commit` then has the receipt's commit. Only forward-only
+    # units store it, so the checks below are not needed.
     if recorded.previous_commit and receipt.execution_key != recorded.execution_key:
         return recorded.previous_commit
     # The recorded declaration counts too, because a rollback may go to a commit from before the field was added.
@@ -41,7 +42,7 @@ def forward_only_commit(
 
 
 def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, drift: str | None) -> Decision:
-    """Decide for a forward-only unit that a rollback skips. It never becomes ready.
+    """Decide for a forward-only unit that a rollback leaves at `commit`. `drift` describes its drift, if any.
 
     The unit counts as current even after a failed execution, whose effects are known, unlike an uncertain one's.
     Consumers can therefore read its receipt. The failure stays recorded for its next execution.

@@ -42,7 +42,7 @@ class ImportOutcome(Enum):
     DROPPED = "dropped"
     """The unit runs again, or the state has a newer result."""
     LATE = "late"
-    """It is kept as evidence. An operator can accept it if it is a receipt."""
+    """The unit was marked uncertain first. The result is kept, and `nyl recover --accept` can adopt a receipt."""
 
 
 class ImportDecision(Struct, frozen=True):
@@ -58,14 +58,14 @@ class ImportDecision(Struct, frozen=True):
 def decide_import(
     entry: DeadRunEntry, key: str | None, recorded: ObservedUnit | None, is_outdated: bool
 ) -> ImportDecision:
-    """Decide how to import an entry.
+    """Decide how to import an entry: what one dead run has recorded for one unit.
 
     `key` is the unit's current execution key, or None if the unit is blocked, held or deselected. `recorded` is the
-    unit's observed document in the state. `is_outdated` is whether the state has a newer change to the unit.
+    unit's observed document in the state. `is_outdated` is whether the unit's state changed after the dead run read it.
     """
     if is_outdated:
         return _decide_outdated(entry, recorded)
-    if entry.checkpoint is None and _is_unpermitted_deletion(entry.document):
+    if entry.checkpoint is None and _awaits_allow_teardown(entry.document):
         return ImportDecision(ImportOutcome.DROPPED)  # the run only planned a teardown that it could not apply
     # With a start record but no result, the tool may have done all, some or none of its work.
     if entry.checkpoint is None:
@@ -105,10 +105,11 @@ def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | No
         return ImportDecision(ImportOutcome.FAILED, superseded=is_superseded)
     if receipt is None or key is None or key == receipt.execution_key:
         return ImportDecision(ImportOutcome.IMPORTED)
-    # A later --local run knew this result, and tried to replace it with the current inputs, so the unit may run.
+    # A later --local run knew this receipt, tried the current inputs, and failed before its first effect. The receipt
+    # therefore still describes the resources, and the unit may run again.
     if key in entry.attempted_keys:
         return ImportDecision(ImportOutcome.IMPORTED)
-    # The unit's inputs have changed since. The receipt can be discarded only if the execution changed nothing.
+    # The receipt is for earlier inputs. It can be discarded only if the execution changed nothing.
     if not checkpoint.effects:
         return ImportDecision(ImportOutcome.DROPPED, superseded=True)
     return ImportDecision(
@@ -118,7 +119,7 @@ def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | No
 
 def contradicts(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
     """Return whether a result may have changed the resources, and differs from the one that is recorded."""
-    if checkpoint is None:
+    if checkpoint is None:  # The run was interrupted, so it may have changed anything.
         return True
     if checkpoint.removed:
         return observed is not None
@@ -128,7 +129,7 @@ def contradicts(checkpoint: Checkpoint | None, observed: ObservedUnit | None) ->
 
 
 def runs_needed(runs: Mapping[str, RunRef], observed: Mapping[str, ObservedUnit | None]) -> frozenset[str]:
-    """Return the runs to keep as evidence because they recorded the outcome of an uncertain unit."""
+    """Return the dead runs to keep for `nyl recover`, because they have a result for a unit that is now uncertain."""
     return frozenset(
         run
         for run, ref in runs.items()
@@ -136,7 +137,7 @@ def runs_needed(runs: Mapping[str, RunRef], observed: Mapping[str, ObservedUnit 
     )
 
 
-def _is_unpermitted_deletion(document: DesiredUnit | None) -> bool:
+def _awaits_allow_teardown(document: DesiredUnit | None) -> bool:
     return document is not None and document.deletion is not None and not is_requested_or_started(document)
 
 

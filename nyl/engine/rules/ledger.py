@@ -81,11 +81,11 @@ class Ledger(Struct, dict=True):
     takeover: Takeover = field(default_factory=Takeover)
     """The dead runs that this run imports, and their results that are still to be imported."""
     dropped: set[str] = field(default_factory=set)
-    """Units whose records this run deletes. One that is also in `desired` keeps that document, for its hold."""
+    """Units whose records this run deletes. One that must stay held keeps a document in `desired`."""
     inspected: dict[str, InspectOutcome] = {}
     """Uncertain unit -> what its driver found when this run inspected its resources."""
     replanned: dict[str, str] = {}
-    """Digests of changes planned in this run that differ from the approved ones."""
+    """Unit -> the digest of the plan that this run made, if it differs from the approved digest."""
     renames: Mapping[str, str] = {}
     """Old name -> new name of the units that this run renames. `snapshot` uses the new names."""
     before_renames: StateSnapshot | None = None
@@ -101,7 +101,7 @@ class Ledger(Struct, dict=True):
     rechecked: dict[str, Mapping[str, Attestation]] = {}
     """Unit -> the results of repeating its outdated attestations in this run. Empty if the check had no result."""
     restored: dict[str, ObservedUnit] = {}
-    """The results that this run took from the state's history, and did not obtain itself."""
+    """The results of released units that `restore` has brought back from the state's history."""
     replacements: Mapping[str, tuple[str, ...]] = {}
     """A removed script that a rollback brings back -> the newer units that may have replaced it."""
 
@@ -277,7 +277,7 @@ class Ledger(Struct, dict=True):
             return replace(self, snapshot=snapshot)
         renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
         new_names = self.renames.values()
-        # The state may already have a record under a new name. The rename replaces it, but keeps its attempts and hold.
+        # If `db` becomes `store`, the state may already have a `store`. Keep that record's attempts and its hold.
         renamed = with_replaced_attempts(renamed, snapshot, new_names)
         overwritten = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
         kept_holds = {document.unit.name: document.hold for document in overwritten if document.hold}
@@ -289,7 +289,8 @@ def with_replaced_attempts(after: StateSnapshot, before: StateSnapshot, units: I
 
     Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added. In the state
     `before`, `store` has the record of that failure. In the state `after`, it has the record of `db`. The result is
-    `after` with the failed attempt added to `store`, unless that attempt had the same inputs as `db`.
+    `after` with the failed attempt added to `store`, because it may have changed the resources. An attempt with the
+    same inputs as `db` is not added.
     """
     desired = dict(after.desired)
     observed = dict(after.observed)
@@ -366,8 +367,9 @@ def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> E
 def consumed_refs(ledger: Ledger, run: str) -> Consumption:
     """Return the refs of dead runs that `run` deletes with its transition commit.
 
-    `runs` has all other run refs. Those that have a result for an uncertain unit are also `retired`: they are kept as
-    *evidence refs*, for `nyl recover --accept`. `evidence` has the earlier evidence refs that no unit needs any longer.
+    A dead run may have a result for a unit that is still uncertain. `nyl recover --accept` needs that result, so the
+    run is `retired`: its run ref is deleted like the other `runs`, but a copy remains as an *evidence ref*.
+    `evidence` has the earlier copies to delete, because their units are no longer uncertain.
     """
     snapshot = ledger.snapshot
     latest_observed = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}

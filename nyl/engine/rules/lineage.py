@@ -37,7 +37,7 @@ class Lineage(Struct, frozen=True):
     removals: tuple[tuple[str, str], ...] = ()
     """Where the unit was removed: pairs of a commit of `newest` and its child, which does not declare the unit."""
     roots: tuple[str, ...] = ()
-    """The commits without parents that the search reached without finding a declaration."""
+    """The commits without parents at which a branch of the search ended without finding a declaration."""
 
 
 def find_lineage(

@@ -3,7 +3,7 @@
 After a rollback from v2 to v1, the next merge's job stops with `paused_error`. Its fix, `resume_step`, is to merge a
 fix or a revert. Other advice to run `nyl reconcile` would deploy v2 again, so `deferred` replaces it.
 
-A `Phrase` is a part of a message that can have another wording in a workflow's job.
+A `Phrase` is a part of a message, with optional wordings `for_people` (outside JSON) and `in_workflow` (in a job).
 """
 
 from nyl.core.codes import Code

@@ -99,10 +99,10 @@ def _stored_names_of_dead_run_units(
 
 
 def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], stored_name: str | None) -> list[str]:
-    """Return the leaving units that a unit's `movedFrom` lists. `stored_name` is its name in the state."""
+    """Return the leaving units that a unit's `movedFrom` lists. `stored_name` is its name before a dead run."""
     listed = [old for old in dict.fromkeys(unit.former_names) if old in leaving]
     if listed:
-        # Ignore records without an incarnation. If there are only such records, take the last one.
+        # A record without an incarnation has no resources, so it must not make the rename ambiguous.
         with_incarnation = [old for old in listed if leaving[old].unit.uid]
         return with_incarnation or [listed[-1]]
     # A rename that a dead run started is completed even if `movedFrom` has been removed since.
@@ -127,8 +127,8 @@ def _units_sharing_a_name(
 
     if found := candidates_with(former_names(document)):
         return found
-    # The source history reveals a rename that the environment skipped. It is not searched for a tombstone, unless that
-    # was only *spared*: a commit such as a hotfix lacks the unit, but did not remove it.
+    # If the environment skipped the commit that had the `movedFrom`, only the source history reveals the rename. Search
+    # it for a tombstone only if the unit was *spared*: a commit such as a hotfix lacks it, but did not remove it.
     is_permanent_tombstone = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
     if history is None or is_permanent_tombstone:
         return []
@@ -140,8 +140,7 @@ def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, previous_units
         return False
     if unit.name not in previous_units:
         return True
-    # The environment already had a unit of this name. That is a different unit, unless it has a `movedFrom`, or the
-    # leaving unit's `movedFrom` lists it.
+    # The environment already had both names, which suggests two units. Match them only if a `movedFrom` says otherwise.
     return bool(unit.former_names) or unit.name in moved_from(document.spec)
 
 

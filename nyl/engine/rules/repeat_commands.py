@@ -53,7 +53,7 @@ def rollback_range(restored: str | None, undone: str) -> str:
 def with_expiring_promotions(steps: Sequence[CommandLine], sequence: int) -> tuple[CommandLine, ...]:
     """Make the `nyl promote` commands among `steps` fail if another promotion, which may be the fix, comes first.
 
-    Promotions are numbered, and `sequence` is the number of the newest one.
+    Promotions are numbered, and `sequence` is the number of the newest one. Each command expects the next number.
     """
     expiring = []
     for step in steps:

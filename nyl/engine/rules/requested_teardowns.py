@@ -119,7 +119,7 @@ def _requested_deletion(document: DesiredUnit, options: TeardownIntent, effect: 
     previous = document.deletion
     owned = is_owned(document)
     kind_changed = previous is not None and previous.reason is DeletionReason.KIND_CHANGE
-    is_declared = owned or kind_changed
+    is_declared = owned or kind_changed  # After a kind change, the source still has a unit of this name.
     had_hold = previous is not None and previous.hold
     # `hold` keeps later runs from creating the unit again. --all sets it for every unit that is still declared.
     hold = (options.everything and is_declared) or options.hold or had_hold

@@ -3,7 +3,7 @@
 Suppose that `db` is current, and `nyl verify` has found drift. `permit` makes it ready, so that the run repairs the
 drift. If `db` is a script that is unsafe to repeat, it awaits approval instead. `permit` takes two steps:
 
-1. A current unit becomes ready for --reapply, after a person changed it with `nyl exec`, or to repair its drift.
+1. A current unit becomes ready for --reapply, after `nyl exec` (recorded as a `Repair`), or for a *drift repair*.
 2. A ready unit awaits approval if `_approval_requirement` finds a reason, and no --approve option covers it.
 
 See docs/guide/approvals.md and docs/operations/drift.md.
@@ -52,7 +52,7 @@ class RunRules(Struct, frozen=True):
     local: bool = False
     """Whether this is a --local run, which requires approval for units that are unsafe to rerun."""
     repairs: bool = True
-    """Whether drifted units may run. If false, drift is only reported, whatever `drift_repair` says."""
+    """Whether this command starts drift repairs at all. If false, it only reports drift."""
     retries: bool = False
     """Whether failed and uncertain units run again without `nyl recover`, as in a preview environment."""
     retested: frozenset[str] | None = frozenset()
@@ -81,7 +81,7 @@ class Candidate(Struct, frozen=True):
     drift: str | None
     """A description of the unit's drift, if any."""
     keyed: bool = False
-    """Whether the receipt has the current execution key, even if a later execution has failed or is uncertain."""
+    """Whether the receipt has `key`. Unlike `current`, this stays true if a later execution fails or is uncertain."""
     fresh: bool = False
     """Whether this run wrote the receipt, which satisfies --reapply."""
     policy: ApprovalPolicy | None = None
@@ -97,7 +97,7 @@ class Candidate(Struct, frozen=True):
 
     @property
     def current(self) -> bool:
-        """Whether the receipt is current."""
+        """Whether the unit has no work so far, before --reapply, `nyl exec` and drift are considered."""
         return self.decision.status is DecisionStatus.CURRENT
 
 
@@ -126,7 +126,7 @@ def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
 
 
 def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
-    """Run a unit with a current receipt for --reapply, after `nyl exec`, or to repair its drift."""
+    """Make a current unit ready for --reapply, after `nyl exec`, or to repair its drift."""
     has_drift = candidate.drift is not None
     # The unit is resolved again after its execution, and --reapply must not then run it a second time.
     if candidate.unit in rules.reapplied and not candidate.fresh:
@@ -138,7 +138,7 @@ def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
         after_exec = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=has_drift, repaired=True)
         return _apply_approval(candidate, rules, after_exec)
     if has_drift:
-        return _permit_drift_repair(candidate, rules)
+        return _permit_drifted(candidate, rules)
     return candidate.decision
 
 
@@ -146,7 +146,8 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     """Check the approval of a unit that has to run, and decide whether its execution also undoes drift."""
     decision = candidate.decision
     has_drift = candidate.drift is not None
-    # The receipt has the current key, so the work is to retry a failed drift repair. That must not bypass its approval.
+    # A drifted unit that is ready although its key has not changed is retrying a failed drift repair. Marking it as
+    # `drifted` makes the retry need the same approval as the first attempt.
     retries_drift_repair = has_drift and candidate.keyed
     if retries_drift_repair:
         decision = replace(decision, drifted=True)
@@ -156,7 +157,7 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     return _apply_approval(candidate, rules, decision)
 
 
-def _permit_drift_repair(candidate: Candidate, rules: RunRules) -> Decision:
+def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
     """Run a current unit that has drifted, or report the drift if this run does not repair it."""
     details = "" if candidate.drift == DRIFT.text else f": {candidate.drift}"
     reason = Sentence(DRIFT, details)
@@ -190,7 +191,7 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
         return _stopped(candidate, decision, stop)
     if approval_covers(subject, approval):
         return replace(decision, approval=approval)
-    # Only `when: destructive` lets a unit with a policy start unapproved. It stops if its plan would destroy something.
+    # A unit with `spec.approval` gets here unapproved only with `when: destructive`. It stops if its plan destroys.
     if candidate.policy is not None:
         limit = replace(decision.limit or Permission(), destruction_needs_approval=True)
         return replace(decision, limit=limit)
@@ -221,7 +222,8 @@ def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
     """Make a ready unit await approval, and record the options that would let it run."""
     if stop.lifted_by is not None:
         stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
-    # `drifted` lets consumers read a waiting unit's outputs. They must not do so after its drift repair has failed.
+    # Consumers may read the outputs of a waiting unit that is `drifted`. If such a unit is not current, its last drift
+    # repair has failed. Clear the flag, so that its consumers wait too.
     if not candidate.current:
         decision = replace(decision, drifted=False)
     return _awaiting(decision, stop)

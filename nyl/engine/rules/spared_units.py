@@ -25,10 +25,10 @@ class Relation(Enum):
     """The recorded commit or its history is unavailable."""
 
 
-def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward_only: bool) -> bool:
+def keeps_unit(relation: Relation, has_removed: Callable[[], bool], *, is_forward_only: bool) -> bool:
     """Return whether a deployed unit that the source commit lacks is spared instead of torn down.
 
-    `is_changed` returns whether the source commit's own branch, such as a hotfix, has removed the unit.
+    `has_removed` returns whether the source commit's own branch, such as a hotfix, had the unit and then removed it.
     """
     if relation is Relation.CONTAINS:
         return False
@@ -36,17 +36,17 @@ def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward
     if relation is Relation.OLDER:
         return is_forward_only
     # A hotfix must not undo the changes that it merely lacks. An unknown history is treated the same way.
-    return not is_changed()
+    return not has_removed()
 
 
-def removes_spared_unit(relation: Relation, is_changed: Callable[[], bool]) -> bool:
+def removes_spared_unit(relation: Relation, has_removed: Callable[[], bool]) -> bool:
     """Return whether a later source commit removes a spared unit, and does not merely lack it too.
 
-    `relation` compares that commit with the last deployed commit that declared the unit. `is_changed` returns whether
+    `relation` compares that commit with the last deployed commit that declared the unit. `has_removed` returns whether
     the source commit's own branch has removed the unit. After a rollback, or with an unknown history, the unit stays.
     """
     if relation is Relation.DIVERGED:
-        return is_changed()
+        return has_removed()
     return relation is Relation.CONTAINS
 
 

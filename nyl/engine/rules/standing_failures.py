@@ -40,7 +40,7 @@ class CommitResult(Struct, frozen=True):
 def standing_failure(
     commit: str,
     stored: Attestation | None,
-    position: int | None,
+    settled_position: int | None,
     results: Iterable[CommitResult],
     contains: Contains,
     differ: Differ = lambda _a, _b: False,
@@ -50,13 +50,14 @@ def standing_failure(
     Take a history A, B, C, where `commit` is C, and B has failed. If C was tested, its newest result decides. If not,
     C inherits the failure of B, unless a commit between them has passed.
 
-    If the stage has settled on C, `position` is how far back that was, counted like `CommitResult.position`, and
-    `stored` is the result that the stage's state has for C. Otherwise both are None.
+    `contains(x, y)` is whether commit y is in the history of x. If the stage has settled on C, `settled_position`
+    is how far back that was, and `stored` is the result that its state has for C. Otherwise both are None.
 
-    A result stays in the state while its unit does not run again, so `stored` can be a pass of another commit than C.
-    That pass clears C in two cases:
+    A result stays in the state until its unit runs again, so `stored` can be a pass that tested another commit. That
+    pass clears C in two cases:
 
-    1. The commit that passed is not an ancestor of C. For example, a later commit D has passed with the receipts of C.
+    1. The commit that passed is not an ancestor of C. For example, a later commit D changed no unit and has passed, so
+       the test ran against what C deployed.
     2. The pass is newer than the failure, and tested other inputs. For example, a rollback to A passes, and C then
        reverts B. C runs nothing, so it keeps the pass of A.
     """
@@ -72,7 +73,7 @@ def standing_failure(
     failures = [result for result in newest_by_commit.values() if result.failed]
     stored_pass = next((result for result in passes if result.attestation == stored), None)
     for failure in failures[:_COMPARED_FAILURES]:
-        is_inherited = _inherits(commit, position, failure, passes, contains)
+        is_inherited = _inherits(commit, settled_position, failure, passes, contains)
         if is_inherited and not _is_cleared_by(stored_pass, failure, differ):
             return failure
     return None

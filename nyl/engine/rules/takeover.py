@@ -40,11 +40,8 @@ from nyl.state.model.documents import (
 )
 from nyl.state.model.snapshot import RunRef, StateSnapshot
 
-_LEAVES_UNCERTAINTY = frozenset({ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED})
-"""If the newest entry has one of these outcomes, an uncertain unit stays uncertain.
-
-A late result of an earlier run may then still help the operator, so `import_result` warns about it.
-"""
+_OUTCOMES_WITHOUT_RESULT = frozenset({ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED})
+"""After these, an uncertain unit stays uncertain, so an earlier run's late result may still help the operator."""
 
 
 class ImportedDocuments(Struct, frozen=True):
@@ -115,15 +112,15 @@ class Takeover(Struct, dict=True):
         is_outdated = self._is_outdated(newest)
         decision = decide_import(newest, key, observed, is_outdated=is_outdated)
         self._note_for_report(newest, decision)
-        if decision.fate in _LEAVES_UNCERTAINTY:
+        if decision.fate in _OUTCOMES_WITHOUT_RESULT:
             self._warn_about_late_results(earlier, key, observed)
-        # An outdated entry changes the state only if it is a --local result that contradicts the remote one.
+        # An outdated entry is ignored, with one exception: if it is from a --local run and contradicts the result on
+        # the remote, nyl cannot tell which of the two describes the resources, so the unit becomes UNCERTAIN.
         if is_outdated and decision.fate is not ImportOutcome.UNCERTAIN:
             return None
 
         desired = snapshot.desired.get(unit)
-        # Build the documents. If the newest execution failed before its first effect, they come partly from earlier
-        # entries. Use outdated entries for that only if there are no others.
+        # `entry` is the newest one, but with an earlier entry's spec if its execution failed before its first effect.
         up_to_date = [each for each in entries if not self._is_outdated(each)]
         entry = _entry_to_import(up_to_date or entries, desired, observed)
         documents: ImportedDocuments | None
@@ -176,7 +173,7 @@ class Takeover(Struct, dict=True):
             is_new = desired is None or desired.unit.uid is None
             return ImportedDocuments(document) if is_new and document is not None else None
         if decision.fate is ImportOutcome.UNCERTAIN and decision.reason:
-            # The dead run did not record this uncertainty, so a new checkpoint replaces any that it has.
+            # A `reason` means that the import, and not the dead run, found the unit uncertain. Record that now.
             if document is not None:
                 document = _with_attempts_since_stored_receipt(document, desired, observed)
             return ImportedDocuments(document, self._uncertain_checkpoint(entry, decision.reason, observed))

@@ -48,7 +48,7 @@ class RolledBack(Struct, frozen=True):
 
 
 class UnreadableStage(Struct, frozen=True):
-    """An earlier stage whose state cannot be read, so that its rejections are unknown."""
+    """An earlier environment in the chain of promotions whose state is unreadable, so its rejections are unknown."""
 
     environment: str
     problem: str
@@ -99,21 +99,22 @@ def summarize_rollbacks(records: Iterable[PromotionRecord], source: str, paths: 
 
     Each promotion stores this summary, so only the records after the newest valid summary are read.
 
-    `source` is the path's source environment. `paths` has the path's name and those of the removed paths, whose records
-    it may continue. These two determine which records count, so a stored summary is valid only if both match.
+    `source` is the path's source environment. `paths` has the path's name and those of the removed paths, such as its
+    name before a rename. These two determine which records count, so a stored summary is valid only if both match.
     """
-    since_summary = []
+    newest_records = []
     rejected: tuple[RejectedVersion, ...] = ()
     for record in records:
-        since_summary.append(record)
+        newest_records.append(record)
         summary = record.rollback_summary
         # Compare the sequence too, because a rollback by an older nyl version copies the restored record's summary.
         if summary and (summary.sequence, summary.source, summary.paths) == (record.sequence, source, paths):
             rejected = summary.rejected
             break
-    for previous, record in pairwise(reversed(since_summary)):
+    # `rejected` is now correct as of the oldest of `newest_records`. Apply each later promotion to it.
+    for previous, record in pairwise(reversed(newest_records)):
         rejected = _rejected_after(record, replaced=Version.of(previous), rejected=rejected)
-    return RollbackSummary(since_summary[0].sequence if since_summary else 0, source, paths, rejected)
+    return RollbackSummary(newest_records[0].sequence if newest_records else 0, source, paths, rejected)
 
 
 def _rejected_after(
@@ -181,7 +182,7 @@ def changes(before: Mapping[object, object], after: Mapping[object, object]) -> 
 
 def reverts(earlier: Set[Change], later: Set[Change]) -> bool:
     """Return whether a later change is the inverse of an earlier one."""
-    # If `later` also repeats the earlier change, it has only moved a file's lines.
+    # Moving a line both removes and adds it. So if `later` has the earlier change and its inverse, it reverts nothing.
     return any((key, after, before) in later and (key, before, after) not in later for key, before, after in earlier)
 
 

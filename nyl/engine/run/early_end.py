@@ -48,7 +48,7 @@ class EarlyEnd(Struct, frozen=True):
     error: NylError | None = None
     """The error from releasing the lease, if that failed too. The error that stopped the run is `cause`."""
     saved: SavedCopy | None = None
-    """The local copy of a run that could not push."""
+    """The local copy of a run that could not push. If it has no `files`, its `content` is printed instead."""
     continuation: CommandLine | None = None
     """The command that imports the results, if it is not `nyl reconcile`."""
 

@@ -59,8 +59,8 @@ def resolve_environment(
     """Resolve every declared unit, and prepare `lifecycle` to decide on the leaving ones. This changes `lifecycle`.
 
     `preceding` has the outcomes of the environments that the command ran or planned earlier. A failure there blocks the
-    consumers here. `own` evaluates each unit's own inputs, such as its files, as opposed to its producers' outputs. It
-    is created from `slots` if omitted. Without slots, fingerprint commands are skipped, and rendered manifests come
+    consumers here. `own` evaluates each unit's own inputs, such as its files, as opposed to its producers' outputs.
+    `rotations` finds changed secrets. Without `slots`, fingerprint commands are skipped, and rendered manifests come
     only from the cache.
     """
     workspace = invocation.workspace
@@ -108,10 +108,10 @@ def resolve_environment(
         rotated=rotations.redeployed_keys if rotations else None,
     )
 
-    # 4. Give the lifecycle three functions, which it calls later to find out whether a teardown must wait. They find
-    # the units that depend on the leaving unit, those whose files name its directory or resources, and exclusions.
-    # `lifecycle.run` tears a unit down, and is None in a plan or a status.
-    producers = partial(_declared_producers, prepared, resolver, is_dry_run=lifecycle.run is None)
+    # 4. Tell the lifecycle how to check later whether a teardown must wait. It waits if a declared unit depends on the
+    # leaving one, if a unit's files name its directory or resources, or if Terragrunt excludes it.
+    is_dry_run = lifecycle.run is None  # A plan or a status has no function that runs teardowns.
+    producers = partial(_declared_producers, prepared, resolver, is_dry_run=is_dry_run)
     lifecycle.use_declarations(producers, partial(declared_readers, workspace, prepared))
     commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
     lifecycle.obey_exclusions(workspace, prepared.environment, commits)
@@ -149,7 +149,7 @@ def _check_and_mark_leaving(
 
 def _commits_with_teardown_exclusions(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
     """Return the commits whose Terragrunt exclusions stop a teardown."""
-    # A rollback removes the units that are newer than its commit. Only the checkout can show that they are excluded.
+    # A rollback's commit lacks the newer units that it removes, so read their exclusions from the checked-out commit.
     if ledger.rolled_back and workspace.head is not None:
         return [prepared.source.commit, workspace.head]
     return [prepared.source.commit]

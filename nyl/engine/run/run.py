@@ -78,7 +78,7 @@ class Run(ABC):
     """Holds the lease, runs units and records their results. A subclass decides which units run.
 
     A subclass makes its decisions in `_resolve`. Its `_executions` and `_teardowns` then yield *agendas*: sources of
-    work from which the scheduler takes the ready units. `recorded` loads the drivers and files of recorded units.
+    work from which the scheduler takes the ready units. `recorded` loads the driver and files of a unit in nyl's state.
     """
 
     def __init__(
@@ -115,7 +115,7 @@ class Run(ABC):
             self._transaction.lease() as session,
             open_executor(self._invocation, self._recorded, self._logs) as executor,
         ):
-            # The default branch's policies can apply too, and reading the state has just refreshed that branch.
+            # Policies also come from the default branch. Load them now, because taking the lease has fetched it.
             self._invocation.load_policies()
             # 2. Resolve every unit: compare it with its receipt, and decide whether it runs.
             initial = session.snapshot
@@ -135,9 +135,8 @@ class Run(ABC):
                     scheduler.run(agenda)
                 return self._conclude()
 
+            # `decide_and_write` calls `run_units` for steps 3 to 5, and passes its conclusion to `write` for step 6.
             # 6. Write one transition commit per state ref, then release the lease.
-            # `decide_and_write` calls `run_units`, and passes its conclusion to `write`. After a conflict, it repeats
-            # both with the new state. After too many conflicts, it calls `give_up` instead.
             write = partial(self._commit, session, facts, executor)
             give_up = partial(self._finish_without_transition, session)
             finished = decide_and_write(session, decide=run_units, write=write, give_up=give_up)
@@ -297,16 +296,16 @@ def _release_lease(
 
     `consumes` lists dead runs' refs to delete even if the run wrote nothing. `kinds` are the declared units' kinds.
     """
-    attempt = session.release(consumes)
+    release = session.release(consumes)
     # Releasing the lease deletes this run's refs, and a new hold would be lost with them. If such a hold has arrived,
-    # the attempt keeps the lease and returns the hold. Record it, and try again.
-    while not attempt.ended:
+    # `session.release` keeps the lease and returns the hold. Record it, and try again.
+    while not release.ended:
         described = replace(run, evaluated_at=clock.now())
-        transition = _late_holds_transition(session.snapshot, attempt.late_holds, described, kinds)
+        transition = _late_holds_transition(session.snapshot, release.late_holds, described, kinds)
         if not transition.empty:
             session.commit(transition)
-        attempt = session.release()
-    return attempt
+        release = session.release()
+    return release
 
 
 def _late_holds_transition(

@@ -94,8 +94,8 @@ def operate_on(workspace: Workspace, store: StateStore, operation: StateOperatio
 
         def write(change: StateChange) -> Report:
             transition = transition_of(workspace, operation, change, actor)
-            # `conclude` writes and releases the lease in one push. It also deletes the dead runs' refs in `consumes`,
-            # even if there is nothing to write. In that case, clear the list to keep those refs.
+            # `conclude` writes, releases the lease and deletes the dead runs' refs in `consumes`, all in one push. An
+            # operation that writes nothing must keep those refs.
             if transition.empty:
                 transition = replace(transition, consumes=Consumption())
             landed = session.conclude(transition)

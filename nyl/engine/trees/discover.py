@@ -93,7 +93,7 @@ def _documents(workspace: Workspace, session: RenderSession, request: Applicatio
 
 
 def _committed_text(workspace: Workspace) -> str:
-    """Return all YAML at HEAD. The conversion redacts secret values, unless they are already committed there."""
+    """Return all YAML at HEAD as one text. The conversion redacts a secret value unless this text already has it."""
     files = yaml_files(workspace.head_files) if workspace.head_files else {}
     return b"\n".join(files.values()).decode(errors="replace")
 

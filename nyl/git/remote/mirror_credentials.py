@@ -1,7 +1,8 @@
 """Choose the credentials with which a mirror fetches a repository other than the project's.
 
 Suppose that a GitHub job of `acme/app` fetches `acme/charts`. actions/checkout has stored a token in an HTTP header for
-the whole server, and that header overrides all other credentials. `transport_settings` decides what the mirror sends:
+the whole server. That header overrides all other credentials, although the job's own token cannot read another private
+repository. `transport_settings` decides what the mirror sends:
 
     NYL_GIT_TOKEN   the header has                                 the mirror sends
     set             any token                                      NYL_GIT_TOKEN, through a credential helper

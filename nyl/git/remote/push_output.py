@@ -29,7 +29,7 @@ _PORCELAIN_FLAGS = {
 _UNREPORTED = b"\t[remote failure]"
 """A push's summary for a ref if the connection was lost before the remote reported the result."""
 _NOT_SENT = "[rejected]"
-"""A push's summary for a ref that Git did not send, because the remote advertised an unexpected value for it."""
+"""A push's summary for a ref that Git did not send, because another writer had moved it on the remote (OUTPACED)."""
 
 _NESTED_REF = re.compile(r"'(?P<ref>refs/[^']+)' exists; cannot create|directory file conflict")
 _FORBIDDEN = "The requested URL returned error: 403"

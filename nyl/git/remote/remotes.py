@@ -83,7 +83,7 @@ class Remote:
         self._name: str | None = None
         if configured_url is None:
             self._url = check_url(url_or_name)
-            self._address = url_or_name  # for Git's command line
+            self._address = url_or_name  # what Git's command line calls the remote
         else:
             self._url = configured_url
             self._address = _ALIAS
@@ -137,7 +137,7 @@ class Remote:
         return self._fetch(patterns, self._depth_options(depth))
 
     def fetch_tips(self, tips: Sequence[str], complete: Sequence[str] = ()) -> dict[str, str]:
-        """Fetch the `tips` patterns without history, and the `complete` patterns like `fetch`.
+        """Fetch only the last commit of the refs that match `tips`, and all new commits of those matching `complete`.
 
         Git has one depth per fetch, so a `complete` ref with several new commits takes a second round trip.
         """
@@ -217,7 +217,8 @@ class Remote:
     def _lock_namespace(self, patterns: Sequence[str]) -> Iterator[str]:
         """Lock the patterns' private namespace, so that no concurrent fetch replaces its refs before they are read.
 
-        All fetches into a shallow repository take turns, because Git fails if the boundary is locked or changes.
+        Fetches by ID have no patterns, and so share one namespace. All fetches into a shallow repository take turns,
+        because Git fails if the boundary is locked or changes.
         """
         lock = self._repository.common_dir / "nyl" / "fetch-shallow.lock"
         boundary_lock = file_lock(lock) if self.may_be_shallow else nullcontext()
@@ -381,7 +382,7 @@ def _alias_settings(repository: Repository, name: str) -> tuple[tuple[str, str],
 
 
 def _rejects_depth(result: GitResult) -> bool:
-    """Check whether a fetch may have failed because of `--depth`. Git exits with code 1 if no ref matches."""
+    """Check whether a fetch may have failed because of `--depth`, which makes Git exit with 1 if no ref matches."""
     return result.code == 1 or any(text in result.stderr for text in _DEPTH_ERRORS)
 
 
