@@ -28,7 +28,7 @@ class ReportFiles(Struct, frozen=True):
         return cls(folder / "report.json", folder / "report.md", folder / "summary.md")
 
     def section(self, environment: str) -> "ReportFiles":
-        """Return the files to which a plan with `plan-stages` writes one environment's report."""
+        """Return the files for one environment, in a step that plans several (the input `plan-stages`)."""
         return ReportFiles(*(section_file(path, environment) for path in (self.json, self.markdown, self.summary)))
 
     @property

@@ -1,7 +1,10 @@
 """Parse the Action's inputs, and reject invalid values and combinations.
 
 The input `plan-file` arrives in the variable NYL_ACTION_PLAN_FILE, so that no value is interpolated into a script.
-`action_inputs` reads each value with a `_Reader`, and then calls the `_check_*` functions. They share one `Problems`.
+`action_inputs` reads each value with a `_Reader`, calls the `_check_*` functions, and raises all problems together.
+
+The input `command`, such as `plan`, is stored as `operation`. The input `operation`, such as `hold`, is stored as
+`operation_name`. A person chooses it, with a `unit` and other fields, in the form of the `nyl-operate` workflow.
 """
 
 from collections.abc import Callable, Mapping
@@ -68,7 +71,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         plan_stages=reader.value("plan-stages", _parse_stages, None, "the `stages` output of a validate step"),
         run_stages=reader.value("run-stages", _parse_stages, (), "the `stages` output of a validate step"),
         operation_name=reader.text("operation-name"),
-        # Workflows that nyl generated up to 0.5.0 also copy the untrimmed value into `args`, so it is checked as is.
+        # Not trimmed: workflows generated up to 0.5.0 also paste it into `args`, so the check must see the same text.
         unit=reader.verbatim("unit"),
         id=reader.text("id"),
         from_environment=reader.text("from-environment"),
@@ -138,7 +141,7 @@ def _choices(choices: type[StrEnum]) -> str:
 def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     """Reject the inputs of other commands instead of silently ignoring them."""
     command = inputs.operation
-    # These commands take the fields of the `nyl-operate` form. `plan` does so if it plans an operation from that form.
+    # The commands that take the form's fields: `operate`, `check-operation`, and the `plan` of an operation.
     form_commands = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
     on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
     # Each row has an input, a value that is truthy if the input is set, and the commands that support it.

@@ -114,7 +114,7 @@ class ActionInputs:
     is_reviewed: bool = False
     """Not an input. It is set later, if `require-review` finds that a reviewer approved the run."""
     objections: tuple[tuple[str, int, str], ...] = ()
-    """Not an input. `require-review` adds a unit, a pull request and the reason if its plan comment does not count."""
+    """Not an input. Rows of (unit, pull request, why `require-review` does not accept its plan comment as a review)."""
     subcommand: tuple[str, ...] = ()
     """Not an input. The command `preview` sets it later, to the subcommand and arguments that it chose."""
     operation_name: str = ""

@@ -125,7 +125,7 @@ def _only_type_errors_where_mistyped(errors: list[Any]) -> list[Any]:
 def _without_falsely_missing_fields(problems: set[SchemaProblem]) -> set[SchemaProblem]:
     """Drop the missing fields of a mapping that has a key with a no-break space (U+00A0).
 
-    A pasted `command` with such a space is an unknown field. It looks correct, but `command` is reported as missing.
+    If `command` is pasted with such a space, it is reported as unknown. Also calling it missing would be confusing.
     """
     unknown_paths = (split(problem.pointer) for problem in problems if problem.is_unknown_field)
     mappings = {join("", *parents) for *parents, key in unknown_paths if has_no_break_space(key)}

@@ -8,6 +8,8 @@ Suppose that commit B is merged while the job for commit A is still running. A j
 | `check_branch` | The default branch gave the environment another source | The job fails |
 | `read_moved_branch_reason` | `source.revision` now selects B, or B changed it | A's job skips its reconcile |
 | `superseded_reason` | A's command stopped with NYL-SOURCE-SUPERSEDED | A's job leaves the deployment to B's |
+
+An environment *follows* a branch if its `source.revision` names that branch. It then deploys the branch's tip.
 """
 
 from collections.abc import Sequence
@@ -41,10 +43,10 @@ _LONGEST_POLL_SECONDS = 15.0
 def wait_for_runs(
     environment: str, limit: timedelta, process: Surroundings, *, if_newest: timedelta | None = None
 ) -> bool:
-    """Wait until no run holds the environment's lease. Return whether it may have a state: False if it is new.
+    """Wait until no run holds the environment's lease. Return False if the environment is new and has no state.
 
-    A run records its results when it ends, so a plan made before then may miss them and skip the deployment. Runs that
-    start after the wait find this job's commit on the branch, and stop if it undoes their work.
+    Suppose that B reverts A. A's run records its results only when it ends. A plan of B before then finds nothing to
+    do, so A would stay deployed. If A's run starts only after this wait, it finds B on the branch and stops by itself.
 
     Raises state errors, and NYL-LEASE-HELD after `limit`. While the job's commit is the newest on its branch, the
     longer limit `if_newest` applies instead, because this job also deploys the older commits.
@@ -60,7 +62,7 @@ def wait_for_runs(
             snapshot = store.read()
         except NylError as error:
             if error.diagnostic.code is Code.STATE_MISSING:
-                return not isinstance(error, NotInitialized)  # the plan reports the missing state
+                return not isinstance(error, NotInitialized)  # A lost state is not new. The plan reports either case.
             raise
         lease = assess_lease(snapshot.lease, snapshot.runs, clock.now())
         if lease.status is not LeaseAvailability.HELD or lease.holder is None:
@@ -135,7 +137,7 @@ def read_moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str
     if context is None:
         return None
     branch = context.ref.removeprefix(_BRANCH_PREFIX)
-    # These would run from the branch's new tip, which has not passed the earlier stages of this workflow run.
+    # Following environments would run from the branch's new tip, which has not passed this run's earlier stages.
     following = _environments_following_branch(inputs, context, process)
     if following and _has_other_tip(context, process):
         return f"{enumerated(following)} would run from the tip of {branch}."
@@ -152,8 +154,8 @@ def superseded_reason(
     """Return why the step's command left its work to a newer commit, or None if it did not or also failed."""
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
     is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
-    # If only some units are left to a newer commit, the command exits as waiting. That counts only for a reconcile. A
-    # plan must still be applied, or frequent merges could prevent every deployment.
+    # If the command left only some units to a newer commit, it exits as waiting. A reconcile has then done its part. A
+    # plan has not: unless its other units are applied, frequent merges could prevent every deployment.
     may_be_superseded_in_part = exit is Exit.WAITING and operation is Operation.RECONCILE and not errors
     if is_superseded:
         causes = errors

@@ -30,7 +30,7 @@ from nyl.units.terraform.layouts.deployments import RootDeployment
 from nyl.units.terraform.layouts.inference import name_sources
 
 _PLACEHOLDER_NAME = "_"
-"""A file name with which to test the directory for new units. The real names depend on that directory's files."""
+"""Stands in for the unit names in `directory_for`, because they are chosen only once the directory is known."""
 
 
 class UnitDraft(Struct, frozen=True):
@@ -57,7 +57,7 @@ def new_unit_drafts(
 ) -> Iterator[UnitDraft]:
     """Draft a new unit for each pattern that has a requested deployment without a unit.
 
-    `deployments` are all those in the repository. `without_unit` and `requested` are subsets, which may overlap.
+    `deployments` are all those in the repository. `assumed_kind` is used if no file identifies a module's tool.
     """
     folder = directory_for(workspace, project, Editable.UNIT, [_PLACEHOLDER_NAME])
     existing_names = {unit.name for unit in project.units}
@@ -83,17 +83,17 @@ def extension_drafts(
     project: Project,
     requested: Sequence[RootDeployment],
     existing: Sequence[ExistingUnit],
-    allowed_environments: Collection[str | None],
+    new_or_named_environments: Collection[str | None],
 ) -> list[UnitDraft]:
     """Draft an extension for each requested deployment whose unit exists, but is disabled in its environment.
 
-    The `allowed_environments` are those that this command creates, and the one given with -e.
+    Only an environment that this command creates, or that -e names, is added to a unit.
     """
     drafts = []
     deployment_counts = Counter((each.directory, each.environment) for each in requested)
-    for deployment in (each for each in requested if each.environment in allowed_environments):
+    for deployment in (each for each in requested if each.environment in new_or_named_environments):
         units = [unit for unit in existing if unit.directory == deployment.directory]
-        if _lacks_inferred_environment(deployment) and any(unit.enabled for unit in units):
+        if _has_assumed_environment(deployment) and any(unit.enabled for unit in units):
             continue  # the user has already chosen its environment
         candidates = [unit for unit in units if unit.environment == deployment.environment and unit.is_selected]
         is_unambiguous = len(candidates) == 1 and deployment_counts[deployment.directory, deployment.environment] == 1
@@ -124,10 +124,11 @@ def _drafts_of_pattern(
     placements = [placement_in(project, each.environment) for each in group]
     shared_labels = common_labels(placements)  # None if the environments' selectors conflict
     kinds = {each.kind for each in group if each.kind} or {assumed_kind}
+    # With separate files, each unit has the labels of its own placement. Count the units that each environment selects.
     units_per_environment = (
         sum(env.selects(each.labels) for each in placements) for env in project.environments.values()
     )
-    can_share_name = all(count <= 1 for count in units_per_environment)  # matters only for separate files
+    can_share_name = all(count <= 1 for count in units_per_environment)
     for deployment, placement in zip(group, placements, strict=True):
         is_requested = deployment.environment in requested_environments
         if shared_labels is not None and len(kinds) == 1:
@@ -167,11 +168,10 @@ def _names_by_pattern(
     return names
 
 
-def _lacks_inferred_environment(deployment: RootDeployment) -> bool:
-    """Return whether the repository's names do not show which environment a deployment belongs to.
+def _has_assumed_environment(deployment: RootDeployment) -> bool:
+    """Return whether nyl has only assumed a deployment's environment, because no name in the repository shows it.
 
-    Either it is in `default` for lack of `evidence`, such as a directory name, or it merely appears to be production,
-    as `shop/app` does next to `shop-staging/app`.
+    nyl assumes production for `shop/app` next to `shop-staging/app`, and `default` for a module without any such hint.
     """
     fell_back_to_default = deployment.environment == DEFAULT and not deployment.evidence
     return fell_back_to_default or deployment.production_directory is not None

@@ -132,11 +132,11 @@ def build_proposal(
     new_drafts = new_unit_drafts(workspace, project, deployments, without_unit, requested, assumed_kind)
     drafts = [*new_drafts, *extensions]
 
-    # The placement is empty here, because `_generate_unit` replaces it with each draft's.
+    # `Proposer` generates specs. Its target environments are empty here, because `_generate_unit` sets each draft's.
     proposer = Proposer(workspace.root, modules.tree, project, TargetEnvironments((), {}), request.workspace)
     units, failures = _generate_units(proposer, modules, drafts, deployments, existing)
-    extended_units = [draft.extends for draft in drafts]
-    # The new units may read the Terraform state of any existing unit that its environment selects.
+    # A new unit may read the state of any unit that an environment selects. The extended ones are already in `units`.
+    extended_units = [draft.extends for draft in drafts if draft.extends]
     unextended = [unit for unit in existing if unit.is_selected and unit not in extended_units]
     existing_states = state_owners(proposer, unextended) if drafts else []
     return DiscoveryProposal(units, environment_files, existing_states, covered, assumed_kind, failures)
@@ -163,7 +163,7 @@ def validate_proposal(
             proposal = _without_files(proposal, messages_by_file)
     diagnostics = list(file_diagnostics(workspace, project, proposal.files)) if proposal.files else []
     reviewed = [(draft, with_reviews(unit, validation_reviews(unit, diagnostics))) for draft, unit in proposal.unlinked]
-    # An unchanged proposal is reused, and so keeps its cached `linked`.
+    # Reuse an unchanged proposal, because a copy would have to compute `linked` again.
     return proposal if reviewed == proposal.unlinked else replace(proposal, unlinked=reviewed)
 
 
@@ -202,9 +202,8 @@ def _generate_units(
     units: list[DraftWithUnit] = []
     for draft in drafts:
         with recording_failure(draft.deployment.directory, failures):
-            units.append(
-                (draft, _generate_unit(proposer, modules.roles, draft, deployments, existing_names, new_names))
-            )
+            unit = _generate_unit(proposer, modules.roles, draft, deployments, existing_names, new_names)
+            units.append((draft, unit))
     return units, failures
 
 
@@ -216,12 +215,12 @@ def _generate_unit(
     existing_names: Mapping[tuple[str, str], str],
     new_names: Mapping[tuple[str, str | None], str],
 ) -> ProposedUnit:
-    """Generate a draft's unit. `existing_names` and `new_names` are used to name the units that it runs after."""
+    """Generate a draft's unit. Per environment, `existing_names` is keyed by directory, and `new_names` by pattern."""
     deployment = draft.deployment
     proposer = replace(proposer, placement=draft.placement)
     unit = proposer.propose(deployment.directory, roles[deployment.directory], draft.name, draft.kind, deployment)
-    # Translate the order in `atlantis.yaml` into the names of the units that must run first. Each is a new unit or an
-    # existing one. A module that has neither is named after its directory, such as `envs-dev-db`.
+    # `atlantis.yaml` can require other modules to run first. Look up each one's unit among the new units, then among
+    # the existing ones. If it has no unit, derive a name from its directory, such as `envs-dev-db`.
     after = []
     for other in prerequisites(deployment, deployments):
         name = new_names.get((other.pattern, other.environment))

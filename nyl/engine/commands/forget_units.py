@@ -48,7 +48,7 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
             desired=deleted,
             observed=dict.fromkeys(unit for unit in units if unit in snapshot.observed),
             summary={"units": results},
-            # `consumes` lists the refs to delete. An *evidence* ref keeps a dead run's result for an uncertain unit.
+            # A dead run's result is kept on an *evidence* ref while its unit is uncertain. Delete those now unused.
             consumes=Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, deleted)),
         ),
         count=f"{len(units)} forgotten",
@@ -83,12 +83,12 @@ def _check_forgettable(snapshot: StateSnapshot, unit: str) -> None:
 
 
 def has_incarnation(document: DesiredUnit) -> bool:
-    """Return whether a unit has been created and not torn down. The state also lists others, to keep their holds."""
+    """Return whether a unit was created and not torn down. A torn-down unit may remain as a record of its hold."""
     return document.unit.uid is not None
 
 
 def _forget_obstacle(document: DesiredUnit, *, is_preview: bool = False) -> tuple[str, str] | None:
-    """Return why a unit cannot be forgotten and how to fix that. A tombstone or a pending teardown gives None."""
+    """Return the problem and its fix if a unit cannot be forgotten. The caller exempts one without resources."""
     environment = document.unit.environment
     unit = document.unit.name
     match document.lifecycle:

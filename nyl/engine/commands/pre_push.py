@@ -49,7 +49,7 @@ _WRONG_REPOSITORY_ERRORS = (Code.PROJECT_MISSING, Code.PUSH_INPUT)
 
 
 class DeclaringTree(Struct, frozen=True):
-    """A tree to search for Environments, with the settings and the `Discovery` that load them."""
+    """A tree to search for Environments, with its settings. `discovery` parses its files."""
 
     tree: ProjectTree
     config: ProjectConfig
@@ -64,7 +64,7 @@ class DeclaredStates:
 
     def __init__(self) -> None:
         self._contents_without_refs: set[str] = set()
-        """The content hashes of the files without such a field. Another tree with the same file need not read it."""
+        """The hashes of the files without such a field. Another tree with the same file need not read it."""
 
     def of(self, declaring: Iterable[DeclaringTree]) -> tuple[StateRefs, ...]:
         """Return the distinct state refs of the environments in these trees."""
@@ -80,10 +80,10 @@ class DeclaredStates:
 
     def _has_custom_refs(self, tree: ProjectTree) -> bool:
         files = tree.files(_SUFFIXES)
-        unseen = {path: identity for path, identity in files.items() if identity not in self._contents_without_refs}
+        unseen = {path: digest for path, digest in files.items() if digest not in self._contents_without_refs}
         contents = tree.read_many(unseen) if unseen else {}
         matches = {path for path, data in contents.items() if any(name in data for name in _REF_FIELDS)}
-        self._contents_without_refs.update(identity for path, identity in unseen.items() if path not in matches)
+        self._contents_without_refs.update(digest for path, digest in unseen.items() if path not in matches)
         return bool(matches)
 
 

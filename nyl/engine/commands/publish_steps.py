@@ -58,8 +58,9 @@ class LocalRunImport(Struct, frozen=True):
     @property
     def revert_step(self) -> str:
         """The advice to revert a release that was rolled back locally, or "" if the user need not do that."""
-        # Suppose that the user rolled back with --source, and then deployed a fix without it. `leaves_chosen_commit`
-        # is then true, and the last step is a plain reconcile. That deploys the bad release unless it is reverted.
+        # Suppose that the user rolled back with --source, and then deployed a local fix without --source. That *leaves*
+        # the chosen commit, so the advice ends with a plain reconcile. It deploys the usual source, which still has the
+        # bad release unless the user reverts it first.
         if not leaves_chosen_commit(self.runs):
             return ""
         deliver_fix = source_step(self.source)  # such as "merge a fix or a revert"
@@ -80,7 +81,7 @@ class LocalRunImport(Struct, frozen=True):
 
     @property
     def all_reconciles(self) -> list[CommandLine]:
-        """The `reconciles_with_source` and one for the other conflicts, or else a single plain reconcile."""
+        """The reconciles to advise: one per --source commit and one for the other conflicts, or else a plain one."""
         reconcile = command("reconcile", self.remote_store.refs.environment)
         with_source = self.reconciles_with_source
         if not with_source:
@@ -98,13 +99,13 @@ def remaining_steps(
 ) -> tuple[Diagnostic, ...]:
     """Return the warnings that explain how to finish the import.
 
-    `selected` is the entry of `imports` for the environment on the command line.
+    `imports` has each environment that was published. `selected` is its entry for the one on the command line.
     """
     local_state_tips = selected.diverged.work.ahead
     remote_state_tips = selected.diverged.tips.commits
     # These are the state commits that only this clone has. Their messages name the source commits of the local runs.
     local_state_commits = commits_beyond(selected.remote_store.access.repository, local_state_tips, remote_state_tips)
-    # A rebase would replace an unpushed commit that a later step passes to --source.
+    # A later step may pass an unpushed commit's ID to --source. A rebase would change that ID, so advise a merge.
     keeps_commit_ids = any(run_import.reconciles_with_source for run_import in imports.values())
     git_commands = _sync_commands(workspace, keeps_commit_ids=keeps_commit_ids)
     log_command = _log_command(workspace, selected.remote_store, backup_ref)
@@ -180,8 +181,8 @@ def _log_command(workspace: Workspace, store: StateStore, ref: str) -> str:
 def _sync_commands(workspace: Workspace, *, keeps_commit_ids: bool) -> list[str]:
     """Return the `git pull` and `git push` that bring the checkout and its remote branch to the same commit.
 
-    The user runs them before the importing reconcile. A local result becomes a receipt only if the commit that this
-    reconcile deploys has the inputs with which the unit ran. With `keeps_commit_ids`, unpushed commits are not rebased.
+    The reconcile that imports a local result accepts it as a receipt only if it deploys the inputs with which the unit
+    ran. The user must therefore pull and push first. With `keeps_commit_ids`, unpushed commits are merged, not rebased.
     """
     remote = SourceRemote(workspace)
     branch = remote.attached_branch

@@ -271,7 +271,7 @@ def _unit_change(
 ) -> StateChange:
     """Return the change that stores a unit's two documents. `summary` is the unit's entry in the commit message."""
     unit = desired.unit.name
-    evidence = [candidate.described() for candidate in evidence_of(unit, snapshot)]
+    late_results = [candidate.described() for candidate in evidence_of(unit, snapshot)]
     to_delete = _evidence_to_delete(snapshot, {unit: observed})
     cleared = {"condition": condition_fields(old_condition)} if old_condition else {}
     return StateChange(
@@ -282,7 +282,7 @@ def _unit_change(
             consumes=to_delete,
         ),
         count=f"1 {summary['result']}",
-        details={"unit": unit, **cleared, "evidence": evidence},
+        details={"unit": unit, **cleared, "evidence": late_results},
     )
 
 
@@ -293,8 +293,8 @@ def _evidence_to_delete(snapshot: StateSnapshot, changes: Mapping[str, ObservedU
 
 def _require_late_result(snapshot: StateSnapshot, unit: str, run: str) -> EvidenceCheckpoint:
     late_results = evidence_of(unit, snapshot)
-    evidence = next((candidate for candidate in late_results if candidate.run == run), None)
-    if evidence is None:
+    late_result = next((candidate for candidate in late_results if candidate.run == run), None)
+    if late_result is None:
         runs = ", ".join(candidate.run for candidate in late_results) or "none"
         raise _refused(
             snapshot,
@@ -302,14 +302,14 @@ def _require_late_result(snapshot: StateSnapshot, unit: str, run: str) -> Eviden
             f"Run {run} has no checkpoint of unit {unit}. Runs with a checkpoint: {runs}.",
             _retry_fix(snapshot, unit),
         )
-    if evidence.refusal:
+    if late_result.refusal:
         raise _refused(
             snapshot,
             unit,
-            f"The checkpoint of unit {unit} by run {run} cannot be adopted: {evidence.refusal}.",
+            f"The checkpoint of unit {unit} by run {run} cannot be adopted: {late_result.refusal}.",
             _retry_fix(snapshot, unit),
         )
-    return evidence
+    return late_result
 
 
 def _retry_fix(snapshot: StateSnapshot, unit: str) -> str:

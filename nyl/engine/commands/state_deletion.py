@@ -1,6 +1,7 @@
 """`nyl state delete`: delete an environment's state once all of its units are torn down.
 
 With --teardown, `decommission` tears them down first. `operate` takes the lease and commits the deletion.
+`for_deletion` keeps the error for an unknown environment from suggesting a similar name, which could be deleted next.
 """
 
 from collections.abc import Sequence
@@ -32,7 +33,7 @@ def delete_state(workspace: Workspace, operation: StateOperation) -> Report:
 
     Raises NYL-STATE-IN-USE if an incarnation remains, and the errors of `operate`.
     """
-    # Reject a preview or an unknown name. `for_deletion` keeps the error from suggesting another environment's name.
+    # Reject a preview or an unknown name.
     with for_deletion(operation.environment, "delete its state"):
         declared_environment(workspace, operation.environment)
     return operate(workspace, operation, lambda snapshot, _actor: _deletion_change(snapshot))
@@ -72,8 +73,8 @@ def _check_before_decommission(workspace: Workspace, operation: StateOperation) 
         identity = commit_identity(workspace, operation.author)
         store = state_of(workspace, operation.environment)  # raises for an unknown name, but accepts a preview
     declared_environment(workspace, operation.environment)  # raises for a preview
-    # An operator must review a dead run's uncertain units first. The state is read only so that such a run raises
-    # NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED.
+    # A dead run may have left units uncertain, which a person must review before they are destroyed. `imported_state`
+    # raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED for such a run. The state that it returns is not needed.
     imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
 
 
@@ -81,21 +82,21 @@ def _check_deletable(teardowns: Teardowns) -> None:
     """Raise an error for each unit that would keep the state from being deleted, before any teardown starts."""
     ledger = teardowns.ledger
     environment = ledger.snapshot.environment
-    recorded = ledger.recorded
+    recorded_units = ledger.recorded
     problems = Problems()
-    for unit, document in sorted(recorded.items()):
+    for unit, document in sorted(recorded_units.items()):
         # `nyl teardown --all` holds the units that it has torn down. Those have no incarnation, and are no obstacle.
         if has_incarnation(document) and ledger.is_held(unit):
             problems.add(_held_error(environment, unit))
-    # A retained unit stays in the state so that its producers, `decision.others`, are not torn down. Deleting the
-    # state would end that protection for the producers in other environments.
+    # Suppose that `app` is retained, and uses `db` of another environment. The record of `app` is what keeps `db` from
+    # being torn down, so it must not be deleted. Such a unit has the status HAS_PRODUCERS, and `others` lists them.
     for unit, decision in teardowns.decide().items():
         if decision.status is not TeardownStatus.HAS_PRODUCERS:
             continue
-        producers_elsewhere = [name for name in decision.others if name not in recorded]
+        producers_elsewhere = [name for name in decision.others if name not in recorded_units]
         if producers_elsewhere:
             problems.add(_retained_error(environment, unit, producers_elsewhere))
-    # `teardowns.decide()` has also recorded an error for each unit that Terragrunt excludes or whose driver is missing.
+    # Some units cannot be torn down: Terragrunt excludes them, or their driver is missing. `decide` has recorded those.
     for unit, error in teardowns.record.errors.items():
         problems.add(error.about(environment=environment, unit=unit))
     problems.raise_any()

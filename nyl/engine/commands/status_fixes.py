@@ -58,7 +58,7 @@ def _with_fix_for_started_rollback(survey: Survey, problem: Diagnostic, rollback
     if rollback is None or problem.code not in (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN):
         return problem
 
-    def with_terminal_wording(line: CommandLine) -> object:
+    def suggest_rollback_on_terminal(line: CommandLine) -> object:
         # A `Phrase` has a wording for each kind of output. A terminal (`for_people`) gets `nyl rollback`, which refuses
         # to run once another version is deployed. JSON and workflows keep the original
         # `nyl reconcile --source COMMIT --no-destroy`, because it does not prompt.
@@ -67,7 +67,7 @@ def _with_fix_for_started_rollback(survey: Survey, problem: Diagnostic, rollback
             return Phrase(Sentence(line), for_people=Sentence(rollback), in_workflow=Sentence(line))
         return line
 
-    problem = replace(problem, fix=map_commands(problem.fix, with_terminal_wording))
+    problem = replace(problem, fix=map_commands(problem.fix, suggest_rollback_on_terminal))
     unit = survey.prepared.units.get(problem.unit or "")
     # The failed script may be an old migration that the rollback ran again, so explain how to hold it. A unit with
     # `forwardOnly: true` needs no such advice, because a rollback skips it.

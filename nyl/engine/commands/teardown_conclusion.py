@@ -1,6 +1,7 @@
 """Build the transition commit and the report of a finished `nyl teardown`.
 
-They also include the results of the dead runs that this run imported, which `ledger.takeover` describes.
+They also include the results of dead runs. `ledger.takeover` lists the units that those runs `touched`. Among them, the
+`imported` units got a receipt, and the `recovered` units were left uncertain.
 """
 
 from collections.abc import Iterator, Mapping
@@ -46,7 +47,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     details: Mapping[str, object] = {}
     """More fields for the commit's summary, such as `sourceOverride` if this teardown has --source."""
     repeated: CommandLine | None = None
-    """The same `nyl teardown` command. Warnings suggest it, as a reconcile would lack its options and do more."""
+    """The same `nyl teardown` command. Warnings suggest it, as a reconcile would lack its options and deploy too."""
     redeploy: CommandLine | None = None
     """The command that deploys the environment again."""
     override: SourceOverride | None = None
@@ -72,7 +73,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     @property
     def declared_kinds(self) -> Mapping[str, Kind]:
-        """The recorded kinds, because a teardown does not render the source."""
+        """Each unit's kind. It comes from the state, because a teardown does not read the declarations."""
         desired = self.ledger.snapshot.desired
         return {name: (doc.unit.api_version, doc.unit.kind) for name, doc in desired.items()}
 
@@ -82,20 +83,19 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         takeover = self.ledger.takeover
         body = summary(self.units, sorted(takeover.recovered), sorted(takeover.imported), self._summary_details)
         transition = ledger_transition(self.ledger, self.facts, self.units, body, runner, evaluated_at)
-        # A teardown that changes no unit must not write a commit only for the environment's record.
+        # If no unit changed, leave the environment's record (its source commit and former units) as it is too.
         if not transition.desired:
             return transition
         return replace(transition, environment=self._environment_record())
 
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
-        """Build the environment's report, appending the `extra` diagnostics."""
+        """Build the environment's report. `landed` has the pushed state commits, and `extra` has more diagnostics."""
         takeover = self.ledger.takeover
         return replace(
             landed_section(self.facts.environment, self.ledger.snapshot, landed),
             units=self.units,
             run=self.facts.run,
             source=self.facts.source_commit,
-            # Imported units have a receipt from a dead run. Recovered units are those that a dead run left uncertain.
             imported=tuple(sorted(takeover.imported)),
             recovered=tuple(sorted(takeover.recovered)),
             details=self._summary_details,

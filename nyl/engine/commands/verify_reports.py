@@ -33,13 +33,13 @@ class DriftedUnit(Struct, frozen=True):
     document: DesiredUnit
     detail: str
     safe: bool
-    """Whether running it again is safe."""
+    """Whether its execution is safe to repeat, as that of an idempotent Command is."""
     repair: DriftRepair
     """The environment's `driftRepair` setting: whether a reconcile repairs drift automatically."""
     policy: ApprovalPolicy | None = None
-    """The effective approval policy."""
+    """The `approval` setting that applies to the unit, or None if it has none."""
     repaired: bool = False
-    """Whether a person repaired the unit with `nyl exec`. It then runs once approved, whatever `repair` is."""
+    """Whether a person changed its resources with `nyl exec`. It then runs once approved, whatever `driftRepair` is."""
     has_plan: bool = False
     """Whether its driver reports a change digest, with which a person can approve the plan."""
 
@@ -65,15 +65,13 @@ def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
 
 def failed_check_warnings(environment: str, report: UnitReport) -> Iterator[Diagnostic]:
     """Build NYL-VERIFY-CHECK for each message of a unit's failed health checks."""
-    default_ending = (
-        " in an earlier verification, and could not run again" if report.verdict in INCONCLUSIVE_FINDINGS else ""
-    )
+    # If the unit could not be verified, its checks come from the state, which has their names but no messages.
+    is_inconclusive = report.verdict in INCONCLUSIVE_FINDINGS
+    ending_without_text = " in an earlier verification, and could not run again" if is_inconclusive else ""
     fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
     for name, texts in sorted(report.failed_checks.items()):
         endings = [f": {' '.join(text.split())}" for text in texts]
-        if not endings:  # for example, `with_recorded_health_checks` has only the names
-            endings = [default_ending]
-        for ending in endings:
+        for ending in endings or [ending_without_text]:
             message = f"`{name}` of unit {report.unit} failed{ending}"
             yield Diagnostic(Code.VERIFY_CHECK, message, fix, Severity.WARNING, environment, report.unit)
 
@@ -153,7 +151,7 @@ def _drift_fix(drifted: DriftedUnit) -> str:
     if drifted.document.lifecycle is LifecycleState.HELD:
         resume = command("resume", environment, unit=unit)
         return Sentence(_KEEP_CHANGE, " first; run ", resume, " to allow the repair")
-    # The options that a reconcile needs in order to repair the unit. `execution_step` turns them into a command.
+    # Describe which options, such as --approve, a reconcile needs to repair the unit. `execution_step` words that.
     required_options = GrantedOptions(
         approval=drifted.needs_approval,
         reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,

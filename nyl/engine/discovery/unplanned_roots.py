@@ -80,11 +80,13 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
     old_project = workspace.project_at(changes.base)
     old_instances = list(_instances(workspace, old_project, changes.base))
     old_units = [instance.unit for instance in old_instances]
+    # Collect the base's roots, with or without a unit, and find those that the pull request deletes.
     old_roots = {instance.directory for instance in old_instances}
     old_roots.update(undeclared_directories(workspace, old_project, _tree_at(workspace, changes.base), old_units))
 
     removed_stack_roots = _generated_roots(removed_block_directories, old_roots)
     deleted_roots = (old_roots & changes.deleted_modules) | removed_stack_roots
+    # A root needs no warning if a plan shows its teardown or fails, or if its unit now has another directory.
     moved_or_failing = _moved_or_failing_units(changes, deleted=changes.deleted_modules | removed_stack_roots)
     for instance in old_instances:
         has_teardown = instance.is_enabled and instance.environment.name not in stateless
@@ -98,7 +100,7 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
 
 
 def _generated_roots(block_directories: Collection[str], known_roots: Collection[str]) -> set[str]:
-    """Return the known roots under each stack block's directory. A directory without any counts as a root itself."""
+    """Return the roots that stack blocks generate: those known under each block's directory, or else the directory."""
     generated = set[str]()
     for directory in block_directories:
         inside = {root for root in known_roots if PurePosixPath(root).is_relative_to(directory)}
@@ -171,14 +173,15 @@ def _disabled_root_warnings(
 def _with_unplanned_changes(instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[_Instance]:
     """Yield the disabled units of one directory that have a changed file which its enabled units do not read.
 
-    If `dev` plans a shared root, only a file such as `prod.tfvars` shows that the root is meant for `prod` too.
+    Suppose that a root is enabled in `dev` and disabled in `prod`. The plan of `dev` covers an edit to `main.tf`, and
+    the root may not be meant for `prod` at all. No plan covers an edit to `prod.tfvars`, so that yields the unit.
     """
     enabled = [each for each in instances if each.is_enabled]
     for instance in (each for each in instances if not each.is_enabled):
         try:
             changed = changes.of_unit(instance.unit)
         except NylError:
-            # A shared root often lacks the variable file for an environment that does not use it.
+            # An input is missing, such as `prod.tfvars`. That is normal if the root is only for other environments.
             changed = set() if enabled else changes.in_directory(instance.directory)
         for other in enabled:
             if not changed:
@@ -291,13 +294,13 @@ def _stack_blocks(project: Project, workspace: Workspace, commit: str) -> list[S
 
 
 def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
-    """Return the changed stack files. Omit a file that a Command, for example, reads and so may deploy as a whole."""
+    """Return the changed stack files, except those read by a unit, such as a Command, that may deploy every block."""
     changed = changes.named(STACK_FILE)
     if not changed:
         return changed
     for environment in project.environments.values():
         for unit in _enabled_units(project, environment).values():
-            # A Terraform unit deploys at most one of the file's blocks.
+            # A Terraform unit deploys at most one of the file's blocks, so the others must still be checked.
             if is_terraform(unit):
                 continue
             with suppress(NylError):  # its plan reports the error
