@@ -46,7 +46,7 @@ def wait_for_runs(
     """Wait until no run holds the environment's lease. Return False if the environment is new and has no state.
 
     Suppose that B reverts A. A's run records its results only when it ends. A plan of B before then finds nothing to
-    do, so A would stay deployed. If A's run starts only after this wait, it finds B on the branch and stops by itself.
+    do, so A would stay deployed. If A's run starts only after this wait, it finds B on the branch and stops.
 
     Raises state errors, and NYL-LEASE-HELD after `limit`. While the job's commit is the newest on its branch, the
     longer limit `if_newest` applies instead, because this job also deploys the older commits.

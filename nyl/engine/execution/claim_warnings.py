@@ -1,4 +1,4 @@
-"""Warn about a change to a script's `spec.claims`, which by itself does not run the script.
+"""Warn about a change to a script's `spec.claims`, which does not run the script.
 
 Suppose that a commit changes the claims of a script from `db-a` to `db-b`. nyl warns that `db-a` was dropped. If
 another unit owns `db-b`, it warns about that conflict instead, unless the script's execution or plan will report it.

@@ -1,7 +1,7 @@
 """Find the units that were renamed, so that they keep their records and resources.
 
 Suppose that the state has `db`, and the source commit has `store` with `movedFrom: db` instead. `find_renames` returns
-`{"db": "store"}`. Without that match, `db` would be *leaving*: a run would tear it down, and create `store` anew.
+`{"db": "store"}`. Without that match, `db` would be *leaving*: a run would tear it down, and then create `store`.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Set
