@@ -57,7 +57,8 @@ def _install(revision: str, directory: Path) -> None:
     venv.create(directory / ".venv", symlinks=True)
     pip = [sys.executable, "-m", "pip", "--python", str(directory / ".venv/bin/python"), "--disable-pip-version-check"]
     # The first release has no lock file. pip cannot check hashes and install a directory in one call.
-    pinned = [["-r", "requirements.lock"]] if (directory / "requirements.lock").exists() else []
+    # Without --no-deps, pip 23.0 rejects a dependency with an extra, such as `pyjwt[crypto]`, as unpinned.
+    pinned = [["--no-deps", "-r", "requirements.lock"]] if (directory / "requirements.lock").exists() else []
     for arguments in (*pinned, ["-e", "."]):
         done = subprocess.run([*pip, "install", *arguments], cwd=directory, capture_output=True, text=True, check=False)
         if done.returncode != 0:
