@@ -57,7 +57,6 @@ class CommitGraph:
         """The commits that were looked up, and that are neither recorded nor in the clone."""
 
     def __contains__(self, commit: str) -> bool:
-        """Check whether a commit is known."""
         return commit in self._nodes
 
     def nodes(self, commits: Iterable[str]) -> dict[str, CommitNode]:

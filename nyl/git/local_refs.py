@@ -48,7 +48,7 @@ def parse_refs(listing: bytes) -> dict[str, str]:
 def checked_out(repository: Repository) -> dict[str, Path]:
     """Return the working tree of each checked-out branch, by full ref name. Ignore deleted working trees."""
     # Reading the HEAD files saves a Git process, but other ref backends, such as reftable, do not store HEAD there.
-    if _keeps_files(repository):
+    if _uses_files_backend(repository):
         return dict(_branches_from_head_files(repository))
     return dict(_branches_from_worktree_list(repository))
 
@@ -67,8 +67,7 @@ def known_default_branch(repository: Repository, recorded: str | None = None) ->
     )
 
 
-def _keeps_files(repository: Repository) -> bool:
-    """Check whether the repository uses the `files` ref backend."""
+def _uses_files_backend(repository: Repository) -> bool:
     return repository.config("extensions.refStorage") in (None, "files")
 
 

@@ -166,7 +166,7 @@ class TreeListing(Mapping[str, TreeEntry]):
             wanted = suffix.encode() + b"\0"
             hit = self._listing.find(wanted)
             while hit >= 0:
-                offset = self._record_around(hit)
+                offset = self._start_of_record_at(hit)
                 yield self._path(offset), self._entry(offset)
                 hit = self._listing.find(wanted, hit + 1)
 
@@ -207,11 +207,10 @@ class TreeListing(Mapping[str, TreeEntry]):
         rarest = min(parts, key=lambda part: self._listing.count(part, offset, end_offset))
         # Yield each record that contains the rarest part, and continue the search after that record.
         while (hit := self._listing.find(rarest, offset, end_offset)) >= 0:
-            yield self._path(self._record_around(hit))
+            yield self._path(self._start_of_record_at(hit))
             offset = self._listing.index(b"\0", hit) + 1
 
-    def _record_around(self, offset: int) -> int:
-        """Return the start of the record that contains the byte at `offset`."""
+    def _start_of_record_at(self, offset: int) -> int:
         return self._listing.rfind(b"\0", 0, offset) + 1
 
     def _offset_of(self, path: str) -> int | None:

@@ -187,7 +187,6 @@ class RecordedUnits(Struct, dict=True):
         return self._edges[commit, may_fetch]
 
     def _contents_by_pointer(self, document: DesiredUnit, inputs: Inputs) -> dict[str, CommitContent]:
-        """Return the files of the source commit and of each source field, by pointer."""
         project_content = self._project_content(document)
         if inputs.needs_checkout:
             self.workspace.check_project_at(project_content.commit)

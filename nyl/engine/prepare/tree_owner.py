@@ -92,7 +92,7 @@ def find_owner(workspace: Workspace, index: Index) -> Incarnation:
         # A unit keeps its uid when it moves to another environment or its environment is renamed.
         recorded_first = sorted(environments, key=lambda name: name != owner.environment)
         for name in recorded_first:
-            snapshot = _read_state(workspace, environments[name])
+            snapshot = _state_if_any(workspace, environments[name])
             if snapshot and (unit := incarnation_in(snapshot, owner.uid)):
                 return Incarnation(exists=True, unit=unit, environment=name)
             snapshots[name] = snapshot
@@ -172,8 +172,7 @@ def _is_in_head(workspace: Workspace, file: Path) -> bool:
     return bool(head.entry(file.relative_to(root).as_posix()))
 
 
-def _read_state(workspace: Workspace, declared: Environment) -> StateSnapshot | None:
-    """Return None for an environment that has no state."""
+def _state_if_any(workspace: Workspace, declared: Environment) -> StateSnapshot | None:
     try:
         return States(workspace).store(declared).read()
     except NylError as error:

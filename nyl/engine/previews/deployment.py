@@ -89,7 +89,6 @@ def _deploy(
     template_name: str | None,
     existing: StateSnapshot | None,
 ) -> EnvironmentReport:
-    """Validate the template, create the state if there is no `existing` one, and take the three steps."""
     workspace = states.workspace
     (name,) = request.selection.names
     commit = head_commit(workspace)

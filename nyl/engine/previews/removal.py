@@ -122,8 +122,8 @@ class _Removal(TeardownRun):
     The inherited `report` takes the lease, and calls `_expire`, `_resolve`, `_teardowns` and `_conclude`. `refusals`
     starts as the result of the previous run, and `_teardowns` replaces it with that of this one.
 
-    `_lifecycle` decides whether each teardown may start, and its `preview`
-    runs the teardowns. `_continuation` is the command that errors and warnings suggest for another attempt.
+    `_lifecycle` decides whether each teardown may start, and its `preview` runs the teardowns. `_continuation` is the
+    command that errors and warnings suggest for another attempt.
     """
 
     def __init__(
@@ -155,9 +155,8 @@ class _Removal(TeardownRun):
         write_record(transaction, session, _OPERATION, replace(record, expires_at=self._workspace.clock.now()))
 
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
-        """Read the units to tear down, and set up their teardowns."""
         desired = {name: _without_hold(document) for name, document in snapshot.desired.items()}
-        without_holds = replace(snapshot, desired=desired, dead_holds={})  # also ignore the holds of dead runs
+        without_holds = replace(snapshot, desired=desired, dead_holds={})
         self._ledger = load_ledger(self._transaction.store, without_holds, units={}, now=self._workspace.clock.now())
         # A unit without a uid has never run, or was torn down.
         self._units = frozenset(name for name, document in self._ledger.recorded.items() if document.unit.uid)

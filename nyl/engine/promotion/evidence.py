@@ -126,7 +126,6 @@ class EvidenceLog:
                 paths_promoted_again.add(added.path)
 
     def _added_result(self, revision: Revision, scope: str, name: str) -> CommitResult | None:
-        """Return the result that a state commit added, if any."""
         # `nyl attest` can *announce* a `fail` in the commit message instead of storing it in a file. It does so, for
         # example, for a commit that is no longer deployed.
         if failure := self.states.announced_failure(revision):

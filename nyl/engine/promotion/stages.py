@@ -203,7 +203,6 @@ class Stages:
     def _failed_attestations(
         self, search: _Search, environment: str, commit: str, state: SettledVersion | None
     ) -> Iterator[FailedAttestation]:
-        """Yield the failed attestations of one environment that apply to a commit."""
         declared = state.declared if state else declared_attestations(self.log(environment).states.snapshot)
         attestations = sorted((scope, name) for scope, names in declared.items() for name in names)
         if attestations:
@@ -382,7 +381,6 @@ def _inputs(units: Mapping[str, DesiredUnit | None], promotions: Mapping[str, Pr
 
 
 def _changed_files(input_changes: frozenset[Change]) -> list[str]:
-    """Return the paths of the files among changed `_Inputs`."""
     return sorted({key[-1] for key, _old, _new in input_changes if isinstance(key, tuple) and key[0] == "file"})
 
 

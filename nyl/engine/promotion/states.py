@@ -139,11 +139,10 @@ class SettledVersions:
 
     def _state(self, revision: Revision) -> "SettledVersion | None":
         if revision.commit not in self._states:
-            self._states[revision.commit] = self._read_state(revision)
+            self._states[revision.commit] = self._version_started_by(revision)
         return self._states[revision.commit]
 
-    def _read_state(self, revision: Revision) -> "SettledVersion | None":
-        """Return the version that a desired commit starts, if any."""
+    def _version_started_by(self, revision: Revision) -> "SettledVersion | None":
         record = self._record_if_settled(revision)
         # An older nyl release may have changed the source commit without clearing `settled`.
         if record is None or record.settled is None or record.settled.source_commit != record.source_commit:

@@ -72,7 +72,6 @@ def _status(states: States, path: PromotionPath, revision: str | None, prepare: 
 
 
 def _is_paused_since_last_promotion(target: StateSnapshot) -> bool:
-    """Return whether a rollback has paused the environment, and no promotion has been recorded since."""
     return target.pause is not None and target.promotion_sequence <= target.pause.promotion_sequence
 
 

@@ -142,7 +142,6 @@ class _Comparison:
         return {producer.unit for producer in producers if producer.environment is None}
 
     def _promoted_values_at(self, unit: RenderedUnit, pointer: str) -> set[str]:
-        """Return the names of the promoted values that a part of a spec reads."""
         references = read_promotion_references(unit, self._workspace.driver_of(unit).reference_fields, Problems().add)
         return {each.value for each in references if _overlap(each.pointer, pointer)}
 

@@ -497,7 +497,6 @@ class Resolver:
         return self._resolve_waiting(unit, producers, why_blocked)
 
     def _resolve_waiting(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
-        """Block a unit until its producers are readable."""
         awaits_attestations = all(producer.awaits_attestation for producer in _unavailable(producers))
         cause = Cause.ATTESTATION if awaits_attestations else Cause.PRODUCER
         decision = decide_blocked(why_blocked, self.ledger.observed_of(unit.name), cause)
@@ -790,7 +789,6 @@ class Resolver:
     # Producers' receipts
 
     def _producers(self, unit: CheckedUnit) -> dict[UnitAddress, ProducerReceipt | Unavailable]:
-        """Return the receipt of each of a unit's producers, or why the unit cannot read it."""
         found: dict[UnitAddress, ProducerReceipt | Unavailable] = {}
         for need in sorted(unit.needs):
             found[UnitAddress(need)] = self._producer_in_environment(need)
@@ -832,7 +830,6 @@ class Resolver:
         return attested
 
     def _producer_in_environment(self, name: str) -> ProducerReceipt | Unavailable:
-        """Return the receipt of a unit in this environment, or why its consumers cannot read it."""
         resolution = self.resolutions[name]
         if resolution.moved is not None:
             return resolution.moved

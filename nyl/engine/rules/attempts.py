@@ -319,7 +319,6 @@ def _with_safeguards(spec: Data, newest: Data) -> dict[str, Any]:
 
 
 def _empty_attempts_after(receipt: Receipt | None, *, started: bool) -> Attempts:
-    """Return empty attempts that name the receipt which they follow."""
     return Attempts(started, receipt.run, receipt.execution_key) if receipt else Attempts(started)
 
 

@@ -45,7 +45,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
     resolutions: Mapping[str, Resolution]
     """The latest status and execution key of each declared unit."""
     ledger: Ledger
-    """The state that the run read, with its own changes on top. `takeover` describes its import of dead runs."""
+    """Its `takeover` describes the run's import of dead runs."""
     outcome: RunOutcome
     """Which units started, how they ended, and what stopped the run."""
     only: frozenset[str] | None
@@ -59,13 +59,11 @@ class FinishedRun(Struct, frozen=True, dict=True):
     plan_digest: str | None = None
     """The digest of the file passed to --plan."""
     local: bool = False
-    """Whether the run has --local."""
     failed_rollbacks: frozenset[str] = frozenset()
     """The scripts that failed while the run was returning them to an older version."""
     limits: RunOptions = RunOptions()
     """The options that limited the run, such as --plan. The commands that the report advises repeat them."""
     reapplies: bool = False
-    """Whether the run has --reapply."""
     fails_on_attestations: bool = False
     """Whether a current unit's failed attestation is an error."""
     warnings: tuple[Diagnostic, ...] = ()

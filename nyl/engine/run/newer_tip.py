@@ -97,7 +97,6 @@ def check_tip(
 
 
 def _pending_executions(resolver: Resolver, only: frozenset[str] | None) -> list[str]:
-    """Return the units that the run may execute."""
     statuses = {name: each.status for name, each in resolver.resolutions.items() if only is None or name in only}
     if not any(status in _HAS_WORK for status in statuses.values()):
         return []

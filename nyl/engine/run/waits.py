@@ -86,7 +86,6 @@ def only_waits(survey: Survey, name: str) -> bool:
 
 
 def _unavailable_producers(survey: Survey, name: str) -> dict[UnitAddress, Unavailable]:
-    """Return the producers whose results a unit cannot use yet, each with the reason."""
     producers = survey.resolutions[name].producers
     return {address: result for address, result in producers.items() if isinstance(result, Unavailable)}
 

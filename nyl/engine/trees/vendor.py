@@ -128,7 +128,6 @@ def _report(
 
 
 def _render_all(workspace: Workspace, session: RenderSession, collector: DownloadReader) -> Problems:
-    """Render every target through a collector and return the errors."""
     problems = Problems()
     collecting_session = replace(session, collector=collector)
     try:

@@ -32,7 +32,7 @@ def locked_namespace(repository: Repository, digest: str, patterns: Sequence[str
 
 def fetched_names(repository: Repository) -> set[str]:
     """Return the remote's name of every ref or pattern that the clone has a namespace for."""
-    namespaces = _namespaces(repository)
+    namespaces = _refs_by_digest(repository)
     return {name for digest, refs in namespaces.items() for name in (*refs, *_patterns(repository, digest))}
 
 
@@ -47,7 +47,7 @@ def forget_fetched(repository: Repository, prefixes: Collection[str], commits: C
     def is_obsolete(name: str) -> bool:
         return f"{name}/".startswith(directories)
 
-    for digest, refs in _namespaces(repository).items():
+    for digest, refs in _refs_by_digest(repository).items():
         # Releases up to 0.4.0 recorded no patterns.
         is_unused = any(map(is_obsolete, _patterns(repository, digest) or refs))
         obsolete = refs
@@ -64,8 +64,7 @@ def forget_fetched(repository: Repository, prefixes: Collection[str], commits: C
                 (repository.common_dir / FETCHED / digest).rmdir()
 
 
-def _namespaces(repository: Repository) -> dict[str, list[str]]:
-    """Return the refs in each namespace, by digest."""
+def _refs_by_digest(repository: Repository) -> dict[str, list[str]]:
     locks = (repository.common_dir / "nyl").glob("fetch-*.lock")
     namespaces: dict[str, list[str]] = {lock.stem.removeprefix("fetch-"): [] for lock in locks}
     for ref in refs_below(repository, FETCHED):

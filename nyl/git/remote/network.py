@@ -49,7 +49,6 @@ class NetworkCommand(Struct, frozen=True):
     timeout: float = DEFAULT_TIMEOUT
     """The seconds allowed without progress. Once nyl is cancelled or `go_on` returns False, the total time allowed."""
     settings: Sequence[tuple[str, str]] = ()
-    """Additional Git configuration."""
     stdin: bytes = b""
     variables: Mapping[str, str] = {}
     go_on: Callable[[], bool] = always

@@ -52,8 +52,6 @@ _DIRECTORY_MODE = b"040000 "
 
 
 class _Target(NamedTuple):
-    """What to check out."""
-
     commit: str
     paths: tuple[str, ...] | None
     """None selects the whole commit, and an empty tuple selects no files."""
@@ -184,7 +182,6 @@ class CheckoutSlot:
             self._write_target(target)
 
     def _write_target(self, target: _Target) -> None:
-        """Have Git write the target's files, and then add the filtered contents."""
         self._end_watches()
         self._run_git_checkout(target)
         self._target = target

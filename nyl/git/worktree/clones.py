@@ -154,7 +154,7 @@ class Clones:
         if url.startswith(("http://", "https://")):
             url = without_credentials(url)
         open_mirror = offline_mirror if self._offline else mirror
-        remote = open_mirror(self._project, self._cache, url)  # `remote` fetches from `url` into `remote.repository`
+        remote = open_mirror(self._project, self._cache, url)
         if remote.repository.resolve(commit) is not None:
             return remote.repository
         if self._offline:

@@ -172,7 +172,6 @@ class _TargetValidator:
     def _releases(
         self, target: DeploymentTarget, groups: Mapping[str, ApplicationGroup]
     ) -> dict[ReleaseAddress, GroupRelease]:
-        """Return the Releases of enabled local groups."""
         local = [group for group in groups.values() if group.enabled and not group.source.is_remote]
         try:
             releases = group_releases(local, lambda group: self._declarations.releases)

@@ -238,7 +238,6 @@ class _JobFactory:
         )
 
     def _preview_scope(self, release: GroupRelease) -> PreviewScope | None:
-        """Return the preview that the Release is rendered for, or None for an ordinary target."""
         target = self._selection.target.target
         # A preview renders its own copy of a declared target. `copy_of` is the name of the original.
         belongs_to_preview = bool(target.copy_of)
@@ -266,7 +265,7 @@ class _JobFactory:
                 [self._context_digest, values, release.destination, cluster.kube_version, cluster.api_versions],
                 [project.folder, project.components_search_paths, project.helm_chart_search_paths],
                 project.aliases,
-                preview.external if preview else None,  # the namespaces that the group declares as `External`
+                preview.external if preview else None,
                 release.group.marks_large_objects,
             ]
         )

@@ -30,17 +30,16 @@ def _entries(tool: str, directory: str, read: ReadFile) -> Iterator[str]:
     def text_of(name: str) -> str:
         return (read(posixpath.join(directory, name)) or b"").decode("utf-8-sig", errors="replace")
 
-    for words in _lines(text_of(f".{tool}-version")):
+    for words in _words_by_line(text_of(f".{tool}-version")):
         yield " ".join(words)
     for name in MISE_FILES:
         yield from _mise_entries(tool, text_of(name))
-    for words in _lines(text_of(".tool-versions")):
+    for words in _words_by_line(text_of(".tool-versions")):
         if words[:1] == [tool]:
             yield from words[1:]
 
 
-def _lines(text: str) -> list[list[str]]:
-    """Return the words of each line, without comments."""
+def _words_by_line(text: str) -> list[list[str]]:
     return [line.partition("#")[0].split() for line in text.splitlines()]
 
 
