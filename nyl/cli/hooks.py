@@ -162,7 +162,6 @@ def _state_of(status: "HookStatus") -> dict[str, str]:
 
 
 def _standard_input() -> bytes:
-    """Read stdin unless it is a terminal."""
     if os.isatty(0):
         return b""
     with open(0, "rb", closefd=False) as stream:

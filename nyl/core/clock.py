@@ -15,8 +15,7 @@ _NANOS = 1_000_000_000
 _UNITS = {"d": 86_400, "h": 3_600, "m": 60, "s": 1}
 _SHAPE = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?", re.ASCII)
 
-_CANCEL_INTERVAL = 0.2
-"""Seconds between cancellation checks during a pause."""
+_CANCELLATION_CHECK_SECONDS = 0.2
 
 NO_JITTER = (1.0, 1.0)
 
@@ -137,7 +136,7 @@ def pause(clock: Clock, seconds: float, cancelled: Callable[[], bool]) -> bool:
     while (left := until - clock.monotonic()) > 0:
         if cancelled():
             return False
-        clock.sleep(min(left, _CANCEL_INTERVAL))
+        clock.sleep(min(left, _CANCELLATION_CHECK_SECONDS))
     return True
 
 

@@ -355,7 +355,6 @@ def _leaves(value: Any) -> Iterator[Any]:
 
 
 def _yaml_line(value: Any) -> str:
-    """Format a value as one line of YAML."""
     plain = json.loads(json.dumps(value, default=str))  # PyYAML cannot represent a placeholder's class
     text = yaml.safe_dump([plain], default_flow_style=True, sort_keys=False, allow_unicode=True, width=2**30)
     return " ".join(text.strip()[1:-1].splitlines())  # without the brackets of `[plain]`

@@ -201,8 +201,8 @@ def _staging_in_other_pipelines(
 ) -> Iterator[str]:
     """Yield the environments of other pipelines through which this environment's units must pass first.
 
-    A *stage* is one step of the deployment order. If a unit of `a-prod` is also in an earlier stage, but only in
-    another pipeline's `shared-staging`, then `a-prod` depends on `shared-staging`.
+    If a unit of `a-prod` is also in an earlier stage, but only in another pipeline's `shared-staging`, then `a-prod`
+    depends on `shared-staging`.
     """
     stages = project.config.github.stages
 

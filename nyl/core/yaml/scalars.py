@@ -39,7 +39,6 @@ NODE_LIMIT = 1_000_000
 """The maximum number of nodes per file, after expanding aliases."""
 
 DEPTH_LIMIT = 200
-"""The maximum nesting of a file."""
 
 STORED_DEPTH_LIMIT = 320
 """The maximum nesting of the files that nyl writes and reads back.

@@ -39,8 +39,7 @@ _TRIES = 3
 _NO_COMMIT = "0" * 40
 """Stands for HEAD in a repository that has no commit yet."""
 
-_SHOWN_CHARACTERS = 64
-"""The number of characters to print of an invalid name."""
+_MAX_SHOWN_NAME_LENGTH = 64
 
 
 class _HoldRequest(Struct, frozen=True):
@@ -133,7 +132,7 @@ def _hold_request(workspace: Workspace, operation: StateOperation, units: Sequen
 
 
 def _invalid_name(environment: str, unit: str) -> NylError:
-    shown = unit if len(unit) <= _SHOWN_CHARACTERS else f"{unit[:_SHOWN_CHARACTERS]}…"
+    shown = unit if len(unit) <= _MAX_SHOWN_NAME_LENGTH else f"{unit[:_MAX_SHOWN_NAME_LENGTH]}…"
     message = f"Cannot hold {shown!r} in {environment}: it is not a valid unit name."
     return NylError(Code.UNIT_UNKNOWN, message, NAME_RULE, environment=environment)
 

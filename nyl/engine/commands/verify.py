@@ -84,8 +84,6 @@ _OPERATION = "verify"
 
 
 class _Results(Struct, frozen=True):
-    """The results of verifying one environment."""
-
     units: tuple[UnitReport, ...]
     checks: tuple[ReceiptVerification, ...]
     """One entry for each unit whose driver was called, with the verified receipt and the driver's result."""
@@ -413,6 +411,5 @@ def _cancelled(environment: str) -> NylError:
 
 
 def _deployed_commit(snapshot: StateSnapshot) -> str:
-    """Return the source commit that the state records, or an empty string."""
     record = snapshot.environment_record
     return record.source_commit if record else ""

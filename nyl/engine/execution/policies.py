@@ -45,7 +45,6 @@ class PolicyCheck(Struct, frozen=True):
     operation: str
     """`execute` or `teardown`."""
     versions: Sequence[PolicyVersion]
-    """The policies to run."""
     results: dict[str, tuple[PolicyResult, ...]]
     """The results of all units, by name. `check` and `enforce` store this unit's results here."""
 

@@ -154,7 +154,6 @@ def is_one_off(unit: CheckedUnit) -> bool:
 
 
 def _gets_approve_option(unit: CheckedUnit) -> bool:
-    """Return whether the printed command should include --approve for a unit."""
     # If a unit requires approval and has a plan, the command must not approve that plan before the user has seen it.
     needs_review = unit.rendered.approval is not None and unit.reports_digest
     return needs_approval_to_rerun(unit) and not needs_review

@@ -91,7 +91,6 @@ class _BaseWarnings:
         return self._is_among_base_warnings(warning, name)
 
     def _is_among_base_warnings(self, warning: Diagnostic, environment: str) -> bool:
-        """Look for a warning among all those that the environment gets at the base."""
         prepared = self._environment_at_base(environment)
         if prepared is None:
             return False

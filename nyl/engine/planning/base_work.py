@@ -41,8 +41,6 @@ from nyl.project.units import UnitAddress
 
 
 class _Origin(Enum):
-    """The cause of a unit's work."""
-
     PULL_REQUEST = auto()
     BASE = auto()
     UNKNOWN = auto()
