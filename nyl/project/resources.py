@@ -38,7 +38,6 @@ RELEASES = frozenset({BUNDLES, KUBERNETES})
 """The API versions that a Release may use."""
 COMPONENTS = "components.k8s.nyl/v1"
 BUILT_IN_API_VERSIONS = frozenset({RESOURCES, UNITS, KUBERNETES, BUNDLES, COMPONENTS})
-"""The `apiVersion` values that nyl itself defines."""
 LFS_POINTER = "https://git-lfs.github.com/spec"
 """Not a real API version. In `FileRecord.foreign`, it marks a file that is only a Git LFS pointer."""
 _RESERVED_DOMAINS = ("gitops.nyl", "k8s.nyl")
@@ -76,7 +75,6 @@ class UnitRecord(Struct, frozen=True, array_like=True):
     spec_line: int
     spec_digest: str
     templated: bool
-    """Whether the spec has template tags."""
 
 
 class GroupRecord(Struct, frozen=True, array_like=True):

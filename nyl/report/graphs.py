@@ -22,7 +22,7 @@ _NO_MARKS: Mapping[str, Mark] = MappingProxyType({})
 def mermaid_text(graph: UnitGraph, marks: Mapping[str, Mark] = _NO_MARKS) -> str:
     """Return a flowchart with arrows from producers to consumers. Order-only dependencies are dotted."""
     ids = {name: f"n{number}" for number, name in enumerate(graph.nodes)}
-    shapes = [f'    {ids[name]}["{_mermaid(name)}"]{_class(marks.get(name))}' for name in graph.nodes]
+    shapes = [f'    {ids[name]}["{_escaped_for_mermaid(name)}"]{_class(marks.get(name))}' for name in graph.nodes]
     arrows = [f"    {ids[edge.producer]} {_arrow(edge.label)} {ids[edge.consumer]}" for edge in graph.edges]
     used = dict.fromkeys(marks[name] for name in graph.nodes if name in marks)
     classes = [f"    classDef {mark.name} {mark.style}" for mark in used]
@@ -41,15 +41,14 @@ def _class(mark: Mark | None) -> str:
 
 
 def _arrow(label: str) -> str:
-    return f'-->|"{_mermaid(label)}"|' if label else "-.->"
+    return f'-->|"{_escaped_for_mermaid(label)}"|' if label else "-.->"
 
 
 def _attributes(label: str) -> str:
     return f" [label={_dot(label)}]" if label else " [style=dashed]"
 
 
-def _mermaid(text: str) -> str:
-    """Escape Mermaid's special characters."""
+def _escaped_for_mermaid(text: str) -> str:
     return "".join(char if char.isalnum() or char in " -_./" else f"#{ord(char)};" for char in one_line(text))
 
 

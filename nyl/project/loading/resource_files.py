@@ -45,9 +45,7 @@ class ResourceFiles:
         """The project directory, relative to the repository root; '' is the root."""
         self._tree = tree
         self._parsed_files = {} if parsed_files is None else parsed_files
-        self._api_versions = (
-            BUILT_IN_API_VERSIONS  # like `kinds.groups()`, whole versions such as `units.gitops.nyl/v1`
-        )
+        self._api_versions = BUILT_IN_API_VERSIONS
         files = tree.files(SUFFIXES)
         excluded = excluded_directories(files, tree.project_folder, config)
         self.identities = {path: files[path] for path in sorted(files) if not path.startswith(excluded)}

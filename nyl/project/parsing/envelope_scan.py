@@ -67,7 +67,7 @@ def skipped_documents(data: bytes, file: str, groups: frozenset[str]) -> Iterato
             problem = f"no driver is installed for kind {kinds[0]} of {versions[0]}"
             fix = "install the driver's package, or correct `apiVersion`"
         else:
-            problem, fix = _diagnose(document)
+            problem, fix = _problem_and_fix(document)
         location = Location(file, document.first_line())
         names, labels = _names_and_labels(document)
         yield Unreadable(cause, location, problem, fix, versions, kinds, names, labels)
@@ -191,8 +191,7 @@ def _built_in_kinds() -> frozenset[str]:
     return frozenset(kind.lower() for kind in (*UNIT_KINDS, *resource_kinds(), *kubernetes_kinds(), "Release"))
 
 
-def _diagnose(document: RawDocument) -> tuple[str, str]:
-    """Return the problem and its fix."""
+def _problem_and_fix(document: RawDocument) -> tuple[str, str]:
     version = document.api_version()
     if version is None:
         return "the document has no valid top-level `apiVersion`", _LAYOUT_FIX

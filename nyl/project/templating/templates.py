@@ -31,7 +31,6 @@ _UNIT_FIXES = {
 }
 """The fix to suggest if a unit's template uses one of these undefined variables, as in `{{ secrets.token }}`."""
 MAX_EXCERPT_LENGTH = 160
-"""The maximum length of an excerpt in a message."""
 
 
 def line_excerpt(text: str, line: int) -> str:

@@ -70,7 +70,6 @@ class RunRequest(Struct, frozen=True):
     """A run's request for an environment's lease."""
 
     run: str
-    """The run's ID."""
     operation: str
     runner: str
     identity: Identity

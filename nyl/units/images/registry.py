@@ -28,8 +28,7 @@ _MANIFESTS = (
     "application/vnd.docker.distribution.manifest.v2+json",
 )
 _MEDIA_TYPES = (*_INDEXES, *_MANIFESTS)
-_MALFORMED = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
-"""The exceptions raised while reading malformed JSON."""
+_MALFORMED_JSON_ERRORS = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 
 
 class ImageManifest(Struct, frozen=True, dict=True):
@@ -108,7 +107,7 @@ class Registry:
         manifest = ImageManifest(media_type, self._transport.body(response))
         try:
             manifest.check()
-        except _MALFORMED as error:
+        except _MALFORMED_JSON_ERRORS as error:
             raise self._malformed(error) from None
         if reference.startswith("sha256:") and manifest.digest != reference:
             raise RegistryError(f"{self.repository.host} returned a manifest that does not match digest {reference}")
@@ -122,7 +121,7 @@ class Registry:
                 config = json.loads(self._blob(manifest.config))
                 return (PlatformImage(_platform_name(config), manifest.digest, manifest.config),)
             return tuple(PlatformImage(name, digest, self._image(digest).config) for name, digest in platforms)
-        except _MALFORMED as error:
+        except _MALFORMED_JSON_ERRORS as error:
             raise self._malformed(error) from None
 
     def set_tag(self, tag: str, manifest: ImageManifest) -> None:
@@ -182,7 +181,7 @@ class Registry:
         try:
             body = json.loads(self._transport.body(response))
             errors = [f"{error['code']}: {error.get('message', '')}" for error in body["errors"]]
-        except (RegistryError, *_MALFORMED):
+        except (RegistryError, *_MALFORMED_JSON_ERRORS):
             errors = []
         detail = f" ({'; '.join(errors)[:300]})" if errors else ""
         return f"{host} returned HTTP {response.status_code}{detail}"

@@ -143,7 +143,7 @@ def refused_owner(published: PublishedFolder, own: IndexOwner, source: SourcePro
     if not lookup.exists:
         return None
     tree = f"the tree in {published.place.prefix or 'the root'} on {published.place}"
-    if lookup.obstacle is not None:  # The state could not be read. `obstacle` is the error, and `way_out` is its fix.
+    if lookup.obstacle is not None:  # The state could not be read.
         message = (
             f"{tree} is owned by a unit of environment {owner.environment}, which may still exist: "
             f"{lookup.obstacle}; {lookup.way_out}"

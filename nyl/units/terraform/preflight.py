@@ -246,7 +246,6 @@ def _first_present(candidates: Iterable[str], options: set[str]) -> str | None:
 
 
 def _non_default_options(options: Mapping[str, bool], operation: UnitOperation) -> set[str]:
-    """Return the names of the options that differ from the operation's defaults."""
     defaults = {"refresh": True, "destroy": operation is UnitOperation.TEARDOWN}
     return {name for name, is_on in options.items() if is_on != defaults.get(name, False)}
 

@@ -222,9 +222,8 @@ def _project_environments(
     known_words = [
         word for text in workspace_and_paths for word in known_environments(text) if word not in directory_words
     ]
-    find_names = (
-        clear_environments if is_only_project else known_environments
-    )  # `clear_environments` omits ambiguous words, such as `test`
+    # `clear_environments` omits ambiguous words, such as `test`.
+    find_names = clear_environments if is_only_project else known_environments
     in_name_or_values = [word for text in (name, *values) for word in find_names(text) if word not in directory_words]
     if not known_words and not from_path:
         known_words = in_name_or_values[:1]

@@ -154,7 +154,6 @@ def _has_unpinned_source(config: TerragruntConfig) -> bool:
 
 def _warnings(config: TerragruntConfig, spec: Mapping[str, Any]) -> Iterator[Diagnostic]:
     """Report the inputs of the configuration that the execution key does not cover."""
-    # If the user lists files in `spec.files`, assume that they include the ones that nyl cannot determine.
     yield from path_warnings(config.reads, files_cover_unknown_paths="files" in spec)
     if "files" not in spec:
         yield from _unknown_file_warnings(config)
