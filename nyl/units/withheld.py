@@ -18,7 +18,6 @@ separate check for a whole environment. Messages never contain a variable's valu
 """
 
 import re
-import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from typing import Any
@@ -34,6 +33,10 @@ from nyl.project.units import RenderedUnit
 from nyl.units.admission import covers, requested_variables, withheld_secrets
 from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory
+from nyl.units.terraform_arguments import (
+    STOPPING,
+    options_in,
+)
 
 _TARGETS = {
     "a Kubernetes cluster": (
@@ -63,17 +66,6 @@ _CREDENTIALS = (
 _SHAREABLE = frozenset(name for names in _TARGETS.values() for name in names if name not in _CREDENTIALS)
 """The variables that a warning may suggest passing to every unit: those that select a target, except credentials."""
 _KUBECONFIGS = frozenset({"KUBECONFIG", "KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS"})
-PARTIAL = ("target", "target-file", "exclude", "exclude-file", "refresh-only", "invoke")
-"""The Terraform options with which a plan leaves out part of the configuration."""
-SCOPE = (*PARTIAL, "replace", "destroy")
-"""The Terraform options that select a plan's changes. `apply` accepts them with a saved plan, but ignores them."""
-STOPPING = (*SCOPE, "var", "var-file", "state", "backend-config", "from-module")
-"""The options that stop a Terraform unit if they are in a withheld `TF_CLI_ARGS` variable.
-
-Without them, Terraform would make other changes than the user intended, or use another state.
-"""
-_BOOLEAN_OPTIONS = ("refresh-only", "destroy", "allow-deferral", "refresh", "upgrade", "migrate-state")
-_FALSE_VALUES = ("0", "f", "false")
 _DEFAULTS = {
     "AWS_PROFILE": "default",
     "AWS_DEFAULT_PROFILE": "default",
@@ -304,36 +296,6 @@ def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[
             enabled = [option for option in STOPPING if options.get(option)]
             if enabled:
                 yield Withheld.that(name, f"contains -{enabled[0]}")
-
-
-def options_in(arguments: str) -> dict[str, bool]:
-    """Return the options in a `TF_CLI_ARGS` variable, and whether each is enabled.
-
-    For example, `-target=db -refresh=false` returns `{"target": True, "refresh": False}`.
-    """
-    options = {}
-    for word in _split(arguments):
-        if match := re.fullmatch(r"--?([\w-]+)(?:=(.*))?", word, re.DOTALL):
-            name, value = match.groups(default="")
-            is_disabled = name in _BOOLEAN_OPTIONS and value.lower() in _FALSE_VALUES
-            options[name] = not is_disabled
-    return options
-
-
-def option_values(arguments: str, option: str) -> Iterator[str]:
-    """Yield an option's values in a `TF_CLI_ARGS` variable, whether written as `-var=a=b` or `-var a=b`."""
-    words = iter(_split(arguments))
-    for word in words:
-        name, has_value, value = word.partition("=")
-        if name in (f"-{option}", f"--{option}"):
-            yield value if has_value else next(words, "")
-
-
-def _split(text: str) -> list[str]:
-    try:
-        return shlex.split(text)
-    except ValueError:  # the tool reports the unbalanced quote
-        return text.split()
 
 
 def _is_harmless(name: str, runner: Mapping[str, str]) -> bool:

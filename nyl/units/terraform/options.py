@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from nyl.core.clock import parse_duration
 from nyl.units.terraform.workdir import Workdir
-from nyl.units.withheld import PARTIAL, options_in
+from nyl.units.terraform_arguments import PARTIAL, options_in
 
 _LOCK_TIMEOUT = timedelta(minutes=5)
 

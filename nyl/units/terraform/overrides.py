@@ -12,7 +12,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.units.terraform.sensitive import assignments
-from nyl.units.withheld import option_values
+from nyl.units.terraform_arguments import option_values
 
 _VARIABLES = ("variables", "varFiles")
 _FIELDS = {"var": _VARIABLES, "var-file": _VARIABLES, "backend-config": ("backend", "backendFiles")}

@@ -33,7 +33,8 @@ from nyl.units.terraform.inputs import SOURCE
 from nyl.units.terraform.overrides import Override, file_assignments, find_override
 from nyl.units.terraform.state_names import state_location
 from nyl.units.terraform.workdir import module_files
-from nyl.units.withheld import SCOPE, STOPPING, Preflight, Start, UnitOperation, Withheld, options_in
+from nyl.units.terraform_arguments import SCOPE, STOPPING, options_in
+from nyl.units.withheld import Preflight, Start, UnitOperation, Withheld
 
 _CLI_ARGS = "TF_CLI_ARGS"
 _WARNING_OPTIONS = ("refresh", "upgrade", "migrate-state")

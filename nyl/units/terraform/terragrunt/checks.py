@@ -25,7 +25,8 @@ from nyl.units.terraform.analysis.terragrunt.config import CHECKOUT_NAME, Terrag
 from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, generated_backends, state_variables
 from nyl.units.terraform.analysis.values import ANY, CLONE, Value, elements, is_known, options
 from nyl.units.terraform.inputs import SOURCE
-from nyl.units.withheld import STOPPING, Start, Withheld, options_in
+from nyl.units.terraform_arguments import STOPPING, options_in
+from nyl.units.withheld import Start, Withheld
 
 SAME_WORKSPACE = "list `init`, `plan` and `apply` in the `commands` of the `extra_arguments` that set TF_WORKSPACE"
 _UNSUPPORTED_FIELDS = ("backend", "backendFiles", "backendType", "workspace")

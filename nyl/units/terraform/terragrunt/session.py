@@ -48,7 +48,7 @@ from nyl.units.terraform.terragrunt.checks import (
 from nyl.units.terraform.terragrunt.errors import ERROR_STARTS, dependency_error, is_missing_output
 from nyl.units.terraform.terragrunt.mocks import MockFiles
 from nyl.units.terraform.terragrunt.relay_installation import install_relay
-from nyl.units.withheld import STOPPING, options_in
+from nyl.units.terraform_arguments import STOPPING, options_in
 
 _TERRAGRUNT_VARIABLES = {
     **dict.fromkeys(("TG_NON_INTERACTIVE", "TG_NO_COLOR", "TG_NO_TIPS", "TG_TF_FORWARD_STDOUT"), "true"),
