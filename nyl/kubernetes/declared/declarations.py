@@ -29,7 +29,8 @@ from nyl.kubernetes.model.resources import (
     Publication,
     ReleaseDocument,
 )
-from nyl.project.loading.discovery import KubernetesRecords, Project
+from nyl.project.loading.discovery import Project
+from nyl.project.loading.kubernetes_records import KubernetesRecords
 from nyl.project.parsing.values import ValidatedResource
 from nyl.project.resources import GitRepository, ReleaseRecord, resolve_repository
 
