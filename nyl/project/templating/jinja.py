@@ -12,19 +12,15 @@ variables. Templates whose pieces interact, through `set`, macros or whitespace 
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
-from functools import lru_cache, partial
 from types import TracebackType
 from typing import Any
 
-from jinja2 import StrictUndefined, Template, TemplateError, TemplateSyntaxError, UndefinedError, nodes
+from jinja2 import Template, TemplateError, TemplateSyntaxError, UndefinedError, nodes
 from jinja2.exceptions import SecurityError
-from jinja2.utils import missing
 from jinja2.visitor import NodeTransformer
 from msgspec import Struct
 
 from nyl.core.structs import replace
-from nyl.core.text import nearest
 from nyl.core.yaml.scalars import ScalarRules, StrictRules
 from nyl.project.parsing.template_tags import without_commented_expressions
 from nyl.project.templating.drafts import PLACEHOLDERS, Printer
@@ -32,17 +28,11 @@ from nyl.project.templating.escaping import Insertion
 from nyl.project.templating.limits import MAX_STEPS, LimitedEnvironment
 from nyl.project.templating.problems import ValueProblem
 from nyl.project.templating.size_estimates import MAX_SIZE, TemplateLimitExceeded
-
-_TAG_CONTENT = r"""(?:[^{}%'"]|'[^'{}%\\]*'|"[^"{}%\\]*")*"""
-_SIMPLE_TAG = re.compile(
-    rf"\{{\{{(?![-+])(?:{_TAG_CONTENT})(?<![-+])\}}\}}"
-    rf"|\{{%(?![-+])\s*(?P<word>for|endfor|if|elif|else|endif)\b{_TAG_CONTENT}(?<![-+])%\}}"
+from nyl.project.templating.splitting import (
+    Piece,
+    split_template,
 )
-"""An expression, or a tag of a `for` or `if` block, without whitespace control and without `{`, `}` or `%` inside."""
-_TAG_OPEN = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
-"""The start of any Jinja tag or comment. The shell's `${#name}` does not match."""
-_BLOCK_OPENERS = frozenset({"for", "if"})
-_BLOCK_CLOSERS = frozenset({"endfor", "endif"})
+from nyl.project.templating.undefined import DescriptiveUndefined, UnknownKey, UnknownVariable
 
 # A mark is a source line number between two private-use characters. See `_mark_lines`.
 _MARK_START = "\ue000"
@@ -56,15 +46,6 @@ RAW_HINT = "to keep `{{`, `{%` or `{#` as literal text, wrap it in `{% raw %}...
 _FORBIDDEN = (nodes.Include, nodes.Import, nodes.FromImport, nodes.Extends, nodes.Block)
 
 
-@dataclass(frozen=True, slots=True)
-class Piece:
-    """Literal text, an expression or a complete block. `line` counts from 1."""
-
-    text: str
-    line: int
-    is_literal: bool
-
-
 class TemplateFailed(Exception):
     """A rendering error, with its template line (counted from 1), reason and fix."""
 
@@ -74,37 +55,6 @@ class TemplateFailed(Exception):
         self.reason = reason
         self.fix = fix
         self.unknown_variable = unknown_variable
-
-
-class _UnknownVariable(UndefinedError):
-    """An undefined top-level name, often from another tool's syntax, such as `${{ github.sha }}`."""
-
-    def __init__(self, variable: str, message: str) -> None:
-        super().__init__(message)
-        self.variable = variable
-
-
-class _UnknownKey(UndefinedError):
-    """A key that is missing from a mapping."""
-
-    def __init__(self, parent: Mapping[Any, Any], key: str, message: str) -> None:
-        super().__init__(message)
-        self._parent = parent
-        self._key = key
-
-    def suggested_path(self, context: Mapping[str, Any]) -> str | None:
-        """Return the full path for a shortcut such as `environment.name`."""
-        variable = next((name for name, value in context.items() if value is self._parent), None)
-        for section in ("metadata", "spec"):
-            fields = self._parent.get(section)
-            if variable and isinstance(fields, Mapping) and self._key in fields:
-                return f"{variable}.{section}.{self._key}"
-        return None
-
-    def correction(self) -> str | None:
-        """Return the instruction that corrects a misspelled key, if a similar one exists."""
-        close = nearest(self._key, (key for key in self._parent if isinstance(key, str)))
-        return f"change `{self._key}` to `{close}`" if close else None
 
 
 class TemplateRules(Struct, frozen=True):
@@ -138,7 +88,7 @@ class TemplateEngine:
     def __init__(self, rules: TemplateRules = _DEFAULT_RULES) -> None:
         self._rules = rules
         self._environment = LimitedEnvironment(
-            rules.text_limit, rules.step_limit, undefined=_Undefined, keep_trailing_newline=True, cache_size=0
+            rules.text_limit, rules.step_limit, undefined=DescriptiveUndefined, keep_trailing_newline=True, cache_size=0
         )
         self._printer = Printer(self._environment, rules.scalars)
         self._compiled: dict[str, Template] = {}
@@ -229,16 +179,16 @@ class TemplateEngine:
             return self._environment.run(template, context)
         except Exception as error:  # also any Python error that an expression of the template raises
             reason, fix = self._reason_and_fix(error, context)
-            unknown_variable = error.variable if isinstance(error, _UnknownVariable) else ""
+            unknown_variable = error.variable if isinstance(error, UnknownVariable) else ""
             raise TemplateFailed(_failed_line(error.__traceback__), reason, fix, unknown_variable) from None
 
     def _reason_and_fix(self, error: Exception, context: Mapping[str, Any]) -> tuple[str, str]:
         rules = self._rules
         if isinstance(error, TemplateLimitExceeded | MemoryError):
             return str(error) or "it needs too much memory", "simplify the template or reduce its output"
-        if isinstance(error, _UnknownVariable):
+        if isinstance(error, UnknownVariable):
             return str(error.message), f"use the variables {rules.names}; {rules.raw_hint}"
-        if isinstance(error, _UnknownKey):
+        if isinstance(error, UnknownKey):
             if path := error.suggested_path(context):
                 return str(error.message), f"use `{path}`"
             if correction := error.correction():
@@ -297,7 +247,7 @@ class TemplateContext:
 
     def _draft(self, text: str) -> str:
         self._engine.start()
-        pieces = _split_template(text)
+        pieces = split_template(text)
         if pieces is None:
             return self._engine.draft(text, self._context)
         parts = [piece.text if piece.is_literal else self._render_piece(piece) for piece in pieces]
@@ -325,7 +275,7 @@ class TemplateContext:
         Several pieces can share a line of the draft, as `size: ` and `{{ values.size }}` do. Only the first piece adds
         that line to the result.
         """
-        pieces = _split_template(text)
+        pieces = split_template(text)
         if pieces is None:
             return self._engine.template_lines(text, self._context)
         lines: list[int] = []
@@ -357,30 +307,6 @@ class TemplateContext:
             raise
         self._rendered[piece.text] = rendered
         return rendered
-
-
-class _Undefined(StrictUndefined):
-    """Reports an undefined key with a suggestion, instead of Python type names."""
-
-    __slots__ = ()
-
-    def __init__(
-        self, hint: str | None = None, obj: Any = missing, name: Any = None, exc: Any = UndefinedError
-    ) -> None:
-        if hint is None and obj is missing:
-            exc = partial(_UnknownVariable, name)
-        elif hint is None and isinstance(obj, Mapping) and isinstance(name, str):
-            exc = partial(_UnknownKey, obj, name)
-        super().__init__(hint, obj, name, exc)
-
-    @property
-    def _undefined_message(self) -> str:
-        parent = self._undefined_obj
-        name = self._undefined_name
-        if self._undefined_hint or not isinstance(parent, Mapping) or not isinstance(name, str):
-            return str(super()._undefined_message)
-        suggestion = nearest(name, (key for key in parent if isinstance(key, str)))
-        return f"'{name}' is undefined" + (f" (did you mean {suggestion}?)" if suggestion else "")
 
 
 class _Dialect(NodeTransformer):
@@ -418,42 +344,3 @@ def _failed_line(traceback: TracebackType | None) -> int:
             line = template.get_corresponding_lineno(traceback.tb_lineno) if template else traceback.tb_lineno
         traceback = traceback.tb_next
     return line
-
-
-@lru_cache(maxsize=64)
-def _split_template(text: str) -> tuple[Piece, ...] | None:
-    """Split a template into pieces, or return None if it must be rendered as a whole.
-
-    Everything from `{% for %}` to its `{% endfor %}` is one piece, so pieces start and end only outside all blocks.
-    """
-    pieces: list[Piece] = []
-    depth = 0  # the number of open blocks
-    piece_start = tag_end = 0
-    line = 1
-    for match in _SIMPLE_TAG.finditer(text):
-        if _TAG_OPEN.search(text, tag_end, match.start()):  # a tag that is not simple, such as `set`
-            return None
-        word = match["word"]
-        if depth == 0:
-            if word is not None and word not in _BLOCK_OPENERS:  # such as an `else` without an `if`
-                return None
-            line = _append(pieces, text[tag_end : match.start()], line, is_literal=True)
-            piece_start = match.start()
-        tag_end = match.end()
-        if word in _BLOCK_OPENERS:
-            depth += 1
-        elif word in _BLOCK_CLOSERS:
-            depth -= 1
-        if depth == 0:
-            line = _append(pieces, text[piece_start:tag_end], line, is_literal=False)
-    if depth or _TAG_OPEN.search(text, tag_end):
-        return None
-    _append(pieces, text[tag_end:], line, is_literal=True)
-    return tuple(pieces)
-
-
-def _append(result: list[Piece], text: str, line: int, *, is_literal: bool) -> int:
-    """Append a piece unless it is empty, and return the line on which the next piece starts."""
-    if text:
-        result.append(Piece(text, line, is_literal))
-    return line + text.count("\n")
