@@ -7,7 +7,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from nyl.git.repository import ORIGIN, USUAL_BRANCHES, Repository, remote_name
+from nyl.git.project_remote import ORIGIN, USUAL_BRANCHES, remote_name
+from nyl.git.repository import Repository
 
 REF_FORMAT = "%(objectname)%09%(refname)"
 

@@ -5,7 +5,6 @@ bare copy of another repository. Every `Repository` starts Git through a `Gatewa
 """
 
 import os
-import posixpath
 import re
 import shlex
 import threading
@@ -18,7 +17,7 @@ from nyl.core.clock import Clock
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.git.config import GitConfig, Identity, comparable_url, is_relative, parse_config
+from nyl.git.config import GitConfig, Identity, parse_config
 from nyl.git.process import Gateway, GitCalls, GitResult, WaitNotice, command_failed
 
 _WORD_WITH_SLASH = re.compile(r"\S*/\S*")
@@ -30,11 +29,6 @@ _MENTIONS_SIGNING = re.compile(
 
 _ABSOLUTE_PATHS = "--path-format=absolute"
 _OID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
-
-ORIGIN = "origin"
-"""The remote that takes precedence over all others."""
-
-USUAL_BRANCHES = ("main", "master")
 
 
 class Signing(Struct):
@@ -246,55 +240,6 @@ class Repository:
     @property
     def _cwd(self) -> Path:
         return self.root or self.git_dir
-
-
-def checked_remote_name(repository: Repository) -> str | None:
-    """Like `remote_name`, but return None only if there are no remotes. Raises NYL-REMOTE-AMBIGUOUS."""
-    name = remote_name(repository)
-    remotes = sorted(repository.settings.by_subsection("remote", "url"))
-    if name is None and remotes:
-        commands = " or ".join(f"`git remote rename {shlex.quote(remote)} {ORIGIN}`" for remote in remotes)
-        raise NylError(
-            Code.REMOTE_AMBIGUOUS,
-            f"Cannot choose between the remotes {', '.join(remotes)}: none is named {ORIGIN}, and the local branches "
-            "do not track exactly one of them.",
-            f"rename the remote that your team deploys from: {commands}",
-        )
-    return name
-
-
-def remote_name(repository: Repository) -> str | None:
-    """Return the project's remote: `origin`, the only remote, or the tracked one. None if absent or ambiguous.
-
-    The checked-out branch has no effect, so that switching branches never switches the state.
-    """
-    remotes = repository.settings.by_subsection("remote", "url")
-    if ORIGIN in remotes:
-        return ORIGIN
-    upstreams = repository.settings.by_subsection("branch", "remote")
-    tracked = {branch: remote for branch, remote in upstreams.items() if remote in remotes}
-    usual = {tracked[branch] for branch in USUAL_BRANCHES if branch in tracked}
-    candidates = usual or set(tracked.values()) or set(remotes)
-    return candidates.pop() if len(candidates) == 1 else None
-
-
-def own_place(repository: Repository) -> str:
-    """Identify the project's repository by its remote's absolute URL, or by its Git directory if it has no remote."""
-    url = project_url(repository)
-    if url is None:
-        return str(repository.common_dir)
-    return posixpath.join(repository.root or repository.git_dir, url) if is_relative(url) else url
-
-
-def is_own_url(repository: Repository, url: str) -> bool:
-    """Return whether a URL is a spelling of the project's remote."""
-    return comparable_url(url) == comparable_url(own_place(repository))
-
-
-def project_url(repository: Repository) -> str | None:
-    """Return the configured URL of the project's remote, or None if it is absent or ambiguous."""
-    name = remote_name(repository)
-    return repository.remote_url(name) if name else None
 
 
 def demands_signature(rejection: str) -> bool:

@@ -9,7 +9,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.config import Identity, comparable_url
 from nyl.git.process import Gateway
-from nyl.git.repository import Repository, own_place, remote_name
+from nyl.git.project_remote import own_place, remote_name
+from nyl.git.repository import Repository
 from tests.git.building import Scene
 from tests.support.environment import SYSTEM_PATH
 from tests.support.faults.hostile import Decoy

@@ -15,7 +15,7 @@ from nyl.core.text import enumerated
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.config import comparable_url
-from nyl.git.repository import project_url, remote_name
+from nyl.git.project_remote import project_url, remote_name
 from nyl.github import settings_rules as rules
 from nyl.github.client import Access, GitHub, token_of
 from nyl.github.comment_targets import checked_repository

@@ -26,7 +26,7 @@ from nyl.engine.rules.local_runs import chosen_commits, leaves_chosen_commit
 from nyl.engine.rules.next_steps import retry_command
 from nyl.engine.rules.pause_messages import source_step
 from nyl.git.history import is_ancestor
-from nyl.git.repository import remote_name
+from nyl.git.project_remote import remote_name
 from nyl.project.resources import EnvironmentSource
 from nyl.state.admin.diverged import DivergedWork
 from nyl.state.admin.local import commits_beyond

@@ -27,7 +27,8 @@ from nyl.engine.removal.leaving import leaving_warning
 from nyl.git.config import comparable_url
 from nyl.git.local_refs import known_default_branch
 from nyl.git.merges import fetch_merge_base, merge_commits
-from nyl.git.repository import Repository, project_url
+from nyl.git.project_remote import project_url
+from nyl.git.repository import Repository
 from nyl.project.resources import Environment
 
 _BRANCHES = "refs/heads/"

@@ -18,7 +18,7 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.config import comparable_url, is_relative, shared_url
-from nyl.git.repository import own_place, project_url
+from nyl.git.project_remote import own_place, project_url
 from nyl.project.config import FILE_NAME, load_config
 from nyl.project.files.paths import local_path
 from nyl.project.files.trees import CommitTree

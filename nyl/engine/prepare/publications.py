@@ -20,11 +20,11 @@ from nyl.engine.prepare.remotes import own_remote
 from nyl.engine.prepare.state_refs import StateBranches
 from nyl.engine.prepare.workspace import Workspace, project_secrets
 from nyl.git.objects import ObjectReader
+from nyl.git.project_remote import checked_remote_name
 from nyl.git.refs import full_ref
 from nyl.git.remote.mirrors import mirror, offline_mirror
 from nyl.git.remote.optional_fetches import FetchedBranch
 from nyl.git.remote.remotes import Remote
-from nyl.git.repository import checked_remote_name
 from nyl.git.updates import RefStore
 from nyl.git.worktree.status import Changed, worktree_changes
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession

@@ -30,12 +30,12 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.git.deepening import deepening, fetch_commit
 from nyl.git.history import Reachability, fetch_nearby, is_ancestor, last_shared_commits, search_history
 from nyl.git.objects import ObjectReader
+from nyl.git.project_remote import checked_remote_name, remote_name
 from nyl.git.refs import check_ref_name
 from nyl.git.remote.local import EmbeddedRemote, Offline
 from nyl.git.remote.mirrors import mirror
 from nyl.git.remote.ref_search import WatchingRemote, search_refs
 from nyl.git.remote.remotes import Remote
-from nyl.git.repository import checked_remote_name, remote_name
 from nyl.git.shallow import FULL_DEPTH
 from nyl.git.worktree.clones import Clones
 

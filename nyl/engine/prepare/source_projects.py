@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from nyl.core.structs import replace
 from nyl.engine.prepare.workspace import Workspace, commit_identity, project_secrets, secrets_scope
 from nyl.git.config import Identity
-from nyl.git.repository import own_place, project_url
+from nyl.git.project_remote import own_place, project_url
 from nyl.project.loading.discovery import Project
 from nyl.units.source_project import Incarnation, SourceProject
 

@@ -15,8 +15,9 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.config import comparable_url
+from nyl.git.project_remote import own_place
 from nyl.git.refs import PushedRef, full_ref
-from nyl.git.repository import Repository, own_place
+from nyl.git.repository import Repository
 from nyl.project.resources import PREVIEW_REFS, Environment, RepositoryLocation, spellings
 from nyl.state.model.paths import StateRefs
 

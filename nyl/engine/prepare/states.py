@@ -23,10 +23,10 @@ from nyl.engine.rules.ledger import Ledger, StoredArtifact
 from nyl.git.commits import CommitWriter
 from nyl.git.local_refs import refs_below
 from nyl.git.objects import ObjectReader
+from nyl.git.project_remote import remote_name
 from nyl.git.remote.local import LocalCopy
 from nyl.git.remote.mirrors import mirror, persistent_mirror
 from nyl.git.remote.remotes import Remote
-from nyl.git.repository import remote_name
 from nyl.git.updates import RefStore
 from nyl.project.resources import PREVIEW_REFS, Environment, StateLocation
 from nyl.state.admin.local import check_published

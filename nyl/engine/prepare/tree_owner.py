@@ -24,8 +24,8 @@ from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.config import comparable_url, is_relative, shared_url
 from nyl.git.deepening import last_change
+from nyl.git.project_remote import own_place, project_url
 from nyl.git.remote.local import EmbeddedRemote
-from nyl.git.repository import own_place, project_url
 from nyl.git.updates import RefStore
 from nyl.kubernetes.inputs.sources import RESERVED
 from nyl.kubernetes.model.index import Index, OwnerPlace

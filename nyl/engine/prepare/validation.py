@@ -31,7 +31,8 @@ from nyl.engine.prepare.units import (
     requires_directories,
 )
 from nyl.engine.rules.stages import matching_pipelines
-from nyl.git.repository import Repository, own_place
+from nyl.git.project_remote import own_place
+from nyl.git.repository import Repository
 from nyl.project.files.trees import WholeTree
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment

@@ -9,7 +9,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.trees.commands import target_trees
 from nyl.engine.trees.requests import TreeRequest
 from nyl.git.config import shared_url
-from nyl.git.repository import project_url
+from nyl.git.project_remote import project_url
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.declared.groups import render_groups
 from nyl.kubernetes.declared.session import RenderOptions

@@ -17,7 +17,7 @@ from nyl.engine.prepare.tree_owner import check_published_project
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.trees.commands import TargetTrees, publication_commit_if_read, target_trees, tree_fields
 from nyl.engine.trees.requests import Against, DiffTreeRequest
-from nyl.git.repository import remote_name
+from nyl.git.project_remote import remote_name
 from nyl.kubernetes.model.differences import FileChangeKind, FileDifference
 from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.publication.applications import TreeFiles

@@ -19,7 +19,8 @@ import re
 from collections.abc import Mapping
 
 from nyl.git.config import comparable_url
-from nyl.git.repository import Repository, project_url
+from nyl.git.project_remote import project_url
+from nyl.git.repository import Repository
 
 TOKEN_SECRET = "NYL_ACTION_GIT_TOKEN_SECRET"
 """The variable that has the name of the token's GitHub secret. The Action sets it from `github.git_token`."""

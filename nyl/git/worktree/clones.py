@@ -24,8 +24,9 @@ from nyl.git.attributes import FilteredFiles
 from nyl.git.config import parse_config
 from nyl.git.deepening import fetch_commit
 from nyl.git.objects import ObjectReader
+from nyl.git.project_remote import project_url
 from nyl.git.refs import is_local, without_credentials
-from nyl.git.repository import Repository, project_url
+from nyl.git.repository import Repository
 from nyl.git.shallow import FULL_DEPTH
 from nyl.git.trees import TreeListing
 

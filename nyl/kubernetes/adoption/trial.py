@@ -16,8 +16,8 @@ from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.git.config import comparable_url, is_other_repository
+from nyl.git.project_remote import project_url, remote_name
 from nyl.git.refs import is_local
-from nyl.git.repository import project_url, remote_name
 from nyl.git.trees import TreeEntry
 from nyl.kubernetes.adoption.applications import Application, DeclaredApplicationSource, NotConvertible
 from nyl.kubernetes.adoption.documents import documents_text

@@ -17,7 +17,7 @@ from typing import Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.git.config import shared_url
-from nyl.git.repository import checked_remote_name, project_url
+from nyl.git.project_remote import checked_remote_name, project_url
 from nyl.kubernetes.catalog.app_projects import app_project
 from nyl.kubernetes.catalog.applications import (
     ApplicationNames,

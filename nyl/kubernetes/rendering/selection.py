@@ -29,7 +29,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.core.structs import replace
-from nyl.git.repository import own_place
+from nyl.git.project_remote import own_place
 from nyl.kubernetes.declared.group_releases import GroupRelease, empty_groups, empty_selector, group_releases
 from nyl.kubernetes.declared.groups import render_groups
 from nyl.kubernetes.declared.session import RenderSession

@@ -24,7 +24,8 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import call_driver_hook, source_analysis
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.objects import ObjectReader
-from nyl.git.repository import Repository, is_own_url
+from nyl.git.project_remote import is_own_url
+from nyl.git.repository import Repository
 from nyl.git.trees import TreeListing
 from nyl.git.worktree.clones import UnavailableSubmodule
 from nyl.project.loading.discovery import Project
