@@ -21,13 +21,10 @@ from pathlib import Path
 from typing import Any, cast
 
 from nyl.state.model.attestations import AttestationResult, declared_names
-from nyl.units.conformance.checks import (
-    check_interruptions,
-    find_secret_leaks,
-    planning_problems,
-    teardown_planning_problems,
-)
 from nyl.units.conformance.declaration import declaration_problems
+from nyl.units.conformance.interruptions import check_interruptions
+from nyl.units.conformance.leaks import find_secret_leaks
+from nyl.units.conformance.plans import planning_problems, teardown_planning_problems
 from nyl.units.conformance.trials import ToolFault, Trial
 from nyl.units.driver import (
     Capability,
