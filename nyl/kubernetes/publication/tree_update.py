@@ -11,30 +11,20 @@ Call `tree_update` to plan, and `TreeUpdate.check` before writing. The check als
 if `web` only seems deleted because its `apiVersion` has a typo, the update is rejected.
 """
 
-import posixpath
-import re
-from collections.abc import Collection, Iterator, Mapping
-
 from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.kubernetes.inputs.sources import RESERVED
 from nyl.kubernetes.model.index import Index, IndexOwner, IndexPublication, same_tree
 from nyl.kubernetes.model.layout import INDEX_PATH
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.model.tree import DesiredFiles, ExistingFiles, RenderedTree, TreeChanges, tree_changes
+from nyl.kubernetes.publication.accidental_removals import unreadable_removals
 from nyl.kubernetes.publication.applications import ReadFiles, TreeFiles
 from nyl.kubernetes.publication.namespaces import namespace_errors
 from nyl.kubernetes.publication.removals import outliving_files
-from nyl.project.unreadable import Unreadable, UnreadableCause
-
-_REMOTE_PREFIX = re.compile(r"^@git/.*?@[0-9a-f]{40,64}/")
-"""Matches `@git/<url>@<commit>/`, which precedes the path of another repository's file in an index's inputs."""
-_DECLARING_KINDS = frozenset({"Release", "ApplicationGroup"})
-"""The kinds of the source documents from which manifests are rendered."""
 
 
 class TreeUpdate(Struct, frozen=True):
@@ -116,7 +106,7 @@ def tree_update(
     # Collect the errors that `TreeUpdate.check` raises.
     source_errors = tree.missing_sources
     if found is not None and not source_errors:
-        source_errors = tuple(_unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
+        source_errors = tuple(unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
     namespace_losses = tuple(namespace_errors(old, new))
     return TreeUpdate(
         place, target.name, changes, index, writes_index, source_errors, tuple(sorted(newly_kept)), namespace_losses
@@ -194,57 +184,6 @@ def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | Non
         # digest in a unit's receipt, so they are omitted if no unit publishes the tree.
         releases=tree.records() if owner else {},
     )
-
-
-def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[str]) -> Iterator[NylError]:
-    """Yield an error for each unreadable declaration that may be the source of manifests about to be removed.
-
-    A source file is *dropped* if the old tree was rendered from it, and the new one is not.
-    """
-    if not removed:
-        return
-    old_sources = _source_files(index.inputs)
-    new_sources = _source_files(tree.inputs)
-    dropped_sources = old_sources.keys() - new_sources.keys()
-    changed_or_dropped = {path for path, digest in old_sources.items() if new_sources.get(path) != digest}
-    dropped_file_names = set(map(posixpath.basename, dropped_sources))
-    # By default, directories are named after the group and the Release, as in `platform/web/`.
-    removed_directory_names = {part for path in removed for part in path.split("/")[:-1]}
-
-    def may_be_source(item: Unreadable) -> bool:
-        file = item.location.file
-        has_declaring_kind = not _DECLARING_KINDS.isdisjoint(item.kinds)
-        if item.is_opaque:
-            # Only the path is known, as for a symlink, a submodule or a Git LFS pointer.
-            if any(map(item.covers, dropped_sources)):
-                return True  # A former source file is at or under that path.
-            # Compare file names too, because the commit that put the file into LFS may also have moved it.
-            return item.cause is UnreadableCause.LFS and posixpath.basename(file) in dropped_file_names
-        if item.cause is UnreadableCause.ENVELOPE:
-            # The document has a mistyped `apiVersion` or `kind`.
-            if file in changed_or_dropped:
-                return True
-            # Its file may also have moved, so compare its name with the directories that lose files.
-            return has_declaring_kind and not removed_directory_names.isdisjoint(item.names)
-        # The document is well-formed but unknown to nyl, such as a Release with `apiVersion: apps/v1`.
-        if not has_declaring_kind:
-            return False
-        return file in dropped_sources or (file in changed_or_dropped and "ApplicationGroup" in item.kinds)
-
-    for item in filter(may_be_source, tree.unreadable()):
-        yield NylError(
-            Code.DECLARATION_UNREADABLE,
-            f"{item.location}: {item.problem}. It may declare manifests that DeploymentTarget {tree.target.name} would "
-            f"remove: {enumerated(sorted(removed))}.",
-            f"{item.fix}; to remove the manifests, delete the declaration",
-            location=item.location,
-        )
-
-
-def _source_files(inputs: Mapping[str, str]) -> dict[str, str]:
-    """Return the digest of each source file by its path. Skip other inputs, whose keys start with `@`."""
-    files = {_REMOTE_PREFIX.sub("", key): digest for key, digest in inputs.items()}
-    return {path: digest for path, digest in files.items() if not path.startswith(RESERVED)}
 
 
 def _edited_error(update: TreeUpdate) -> NylError:
