@@ -13,7 +13,7 @@ from pathlib import Path
 
 import yaml
 
-from nyl.kubernetes.expansion.local_charts import unpacked
+from nyl.kubernetes.expansion.chart_archives import unpacked
 from scripts.benchmarks.installs import install_release
 from scripts.benchmarks.measure import Program, Sample, middle, rotated
 from scripts.benchmarks.rows import Bench, Row

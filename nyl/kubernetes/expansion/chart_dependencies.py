@@ -14,6 +14,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.kubernetes.expansion.chart_archives import CHART_FILE, ChartContent, packed, unpacked
 from nyl.kubernetes.expansion.chart_references import (
     ChartOrigin,
     ChartReference,
@@ -21,7 +22,7 @@ from nyl.kubernetes.expansion.chart_references import (
     is_exact_version,
     is_single_version,
 )
-from nyl.kubernetes.expansion.local_charts import ARCHIVES, CHART_FILE, ChartContent, FoundChart, packed, unpacked
+from nyl.kubernetes.expansion.local_charts import ARCHIVES, FoundChart
 from nyl.kubernetes.model.yaml_reading import read_values
 from nyl.project.files.paths import local_path
 

@@ -18,18 +18,11 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.http import certificate_fix, why_unanswered
 from nyl.core.yaml.scalars import WrittenFloat
+from nyl.kubernetes.expansion.chart_archives import CHART_FILE, ChartContent, packed, unpack_chart
 from nyl.kubernetes.expansion.chart_dependencies import PACKAGED, chart_metadata, with_dependencies
 from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReference, is_exact_version
 from nyl.kubernetes.expansion.helm import Helm
-from nyl.kubernetes.expansion.local_charts import (
-    CHART_FILE,
-    ChartContent,
-    FoundChart,
-    git_chart,
-    local_chart,
-    packed,
-    unpack_chart,
-)
+from nyl.kubernetes.expansion.local_charts import FoundChart, git_chart, local_chart
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.repositories import ChartRepositories, download_error
 from nyl.kubernetes.sources.downloads import CHART, DownloadReader, GitFiles, manifest_key

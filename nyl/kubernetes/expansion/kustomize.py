@@ -24,6 +24,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CancellationToken
 from nyl.git.refs import without_credentials
+from nyl.kubernetes.expansion.chart_archives import ChartContent, packed, unpacked
 from nyl.kubernetes.expansion.chart_references import ChartReference, chart_reference
 from nyl.kubernetes.expansion.charts import Downloads
 from nyl.kubernetes.expansion.helm import Program
@@ -37,7 +38,7 @@ from nyl.kubernetes.expansion.kustomize_files import (
     parse_kustomization,
     resource_entries,
 )
-from nyl.kubernetes.expansion.local_charts import ChartContent, packed, pinned_commit, unpacked
+from nyl.kubernetes.expansion.local_charts import pinned_commit
 from nyl.kubernetes.expansion.tree_reader import TreeReader
 from nyl.kubernetes.model.manifests import digest_of
 from nyl.kubernetes.sources.downloads import KUSTOMIZATION, MANIFEST, DownloadReader, GitFiles

@@ -18,10 +18,10 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from nyl.core.structs import replace
+from nyl.kubernetes.expansion.chart_archives import ChartContent
 from nyl.kubernetes.expansion.chart_references import ChartReference, chart_reference
 from nyl.kubernetes.expansion.chart_rendering import ChartCall, ValueFile
 from nyl.kubernetes.expansion.helm import ProgramOutput
-from nyl.kubernetes.expansion.local_charts import ChartContent
 
 HELM_OPTIONS = ("--enable-helm", "--helm-command", "/bin/sh")
 PULLED_SCHEMES = ("https://", "http://", "oci://")
