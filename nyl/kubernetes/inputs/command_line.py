@@ -14,7 +14,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.text import did_you_mean
 from nyl.kubernetes.inputs.declarations import describe_input_value, mismatch
-from nyl.kubernetes.inputs.reading import InputSource, JsonError, read_document, read_json
+from nyl.kubernetes.inputs.parsing import JsonError, read_document, read_json
+from nyl.kubernetes.inputs.reading import InputSource
 from nyl.kubernetes.inputs.resolution import EffectiveInput
 from nyl.kubernetes.model.resources import DeploymentTarget, ReleaseDocument
 

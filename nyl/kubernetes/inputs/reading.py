@@ -8,8 +8,7 @@ A `fromPublication` binding reads a "state file" from the branch to which the ta
 """
 
 import hashlib
-import json
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from enum import StrEnum
 from functools import cache
 from typing import Any
@@ -17,13 +16,9 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core import pointers
-from nyl.core.canonical import finite, no_constant, unique_keys
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
-from nyl.core.text import text_problem
-from nyl.core.yaml.io import load_document
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.git.refs import without_credentials
-from nyl.git.trees import is_pointer
 from nyl.kubernetes.inputs.bindings import (
     Binding,
     BindingContext,
@@ -32,6 +27,9 @@ from nyl.kubernetes.inputs.bindings import (
     FromPublication,
     FromUnit,
     InlineValue,
+)
+from nyl.kubernetes.inputs.parsing import (
+    read_document,
 )
 from nyl.kubernetes.inputs.sources import (
     InputSources,
@@ -42,10 +40,6 @@ from nyl.kubernetes.inputs.sources import (
 )
 from nyl.kubernetes.model.tree import CarriedFile
 
-_BOM = "\ufeff"
-_MAX_DIGITS = 1_000
-_MAX_DEPTH = 200
-_TOO_DEEP = f"it is nested more than {_MAX_DEPTH} levels deep"
 _PUBLISHED = " of the publication"
 
 
@@ -180,56 +174,6 @@ class SourceReader:
         self._warnings[Diagnostic(code, message, fix, Severity.WARNING, location=target.location)] = None
 
 
-def read_document(data: bytes, file: str, kept_as: str | None = None) -> Any:
-    """Parse a file as JSON if its name ends in `.json`, otherwise as YAML 1.2.
-
-    For a carry file, `kept_as` is the path at which it is published, and that name selects the format instead.
-    Raises NYL-YAML-INVALID for syntax errors, duplicate keys, non-finite numbers and multiple documents.
-    """
-    if is_pointer(data):
-        message = f"{file} is a Git LFS pointer, and its content is not in Git."
-        raise NylError(Code.YAML_INVALID, message, "commit the file without Git LFS", location=Location(file))
-    if (kept_as or file).endswith(".json"):
-        return read_json(data, file)
-    return load_document(data, file)
-
-
-class JsonError(NylError):
-    """NYL-YAML-INVALID for a JSON text. `reason` excludes the location."""
-
-    def __init__(self, file: str, line: int, reason: str) -> None:
-        location = Location(file, line)
-        fix = 'write JSON such as `{"key": "value"}`, with double quotes and without comments or trailing commas'
-        super().__init__(Code.YAML_INVALID, f"{location} is not valid JSON: {reason}.", fix, location=location)
-        self.reason = reason
-
-
-def read_json(data: bytes, file: str) -> Any:
-    """Parse JSON. Raises NYL-YAML-INVALID as `read_document` does."""
-    problem = text_problem(data)
-    if problem is not None:
-        raise JsonError(file, problem.line, problem.reason)
-    try:
-        value = json.loads(
-            data.decode().removeprefix(_BOM),
-            object_pairs_hook=unique_keys,
-            parse_constant=no_constant,
-            parse_float=finite,
-            parse_int=_parse_int,
-        )
-        _check_depth(value)
-        json.dumps(value, ensure_ascii=False).encode()  # Fails for an unpaired surrogate.
-    except json.JSONDecodeError as error:
-        raise JsonError(file, error.lineno, error.msg) from None
-    except UnicodeEncodeError:
-        raise JsonError(file, 0, "a string contains an unpaired surrogate") from None
-    except ValueError as error:
-        raise JsonError(file, 0, str(error)) from None
-    except RecursionError:
-        raise JsonError(file, 0, _TOO_DEEP) from None
-    return value
-
-
 def value_at(document: Any, pointer: str, file: str) -> Any:
     """Return the value at a JSON pointer. Raises NYL-INPUT-UNRESOLVED if it does not exist."""
     try:
@@ -245,24 +189,3 @@ def _select_value(
     value = value_at(document, pointer, f"{file}{where}")
     fragment = f"#{pointer}" if pointer else ""
     return Bound(source, binding.place, value, detail=f"{file}{fragment}{where}")
-
-
-def _parse_int(text: str) -> int:
-    if len(text) > _MAX_DIGITS:
-        raise ValueError(f"a number of {len(text)} digits is too long")
-    return int(text)
-
-
-def _check_depth(value: Any) -> None:
-    level = [value]
-    for _ in range(_MAX_DEPTH + 1):
-        level = [item for parent in level for item in _items(parent)]
-        if not level:
-            return
-    raise ValueError(_TOO_DEEP)
-
-
-def _items(value: Any) -> Iterable[Any]:
-    if isinstance(value, dict):
-        return value.values()
-    return value if isinstance(value, list) else ()

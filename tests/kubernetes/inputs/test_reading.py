@@ -6,7 +6,8 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.kubernetes.inputs.reading import read_document, value_at
+from nyl.kubernetes.inputs.parsing import read_document
+from nyl.kubernetes.inputs.reading import value_at
 
 
 @pytest.mark.parametrize(
