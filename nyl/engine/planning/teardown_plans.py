@@ -34,8 +34,14 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.planned_deletions import planned_deletions
 from nyl.engine.removal.teardown_reports import Deletions
-from nyl.engine.removal.teardown_requests import apply_protections, request_teardown, requested_units
-from nyl.engine.removal.teardown_warnings import request_warnings, waiting_warnings, without_refused
+from nyl.engine.removal.teardown_requests import (
+    apply_protections,
+    request_teardown,
+    request_warnings,
+    requested_units,
+    without_refused,
+)
+from nyl.engine.removal.teardown_warnings import waiting_warnings
 from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.rules.ledger import Ledger
