@@ -1,4 +1,4 @@
-"""Identify the project's remote."""
+"""Select the project's remote, by default `origin`, and identify the repository by that remote's URL."""
 
 import posixpath
 import shlex
@@ -9,14 +9,14 @@ from nyl.git.config import comparable_url, is_relative
 from nyl.git.repository import Repository
 
 ORIGIN = "origin"
-"""The remote that takes precedence over all others."""
 USUAL_BRANCHES = ("main", "master")
 
 
 def remote_name(repository: Repository) -> str | None:
-    """Return the project's remote: `origin`, the only remote, or the tracked one. None if absent or ambiguous.
+    """Return the project's remote, or None if it is absent or ambiguous.
 
-    The checked-out branch has no effect, so that switching branches never switches the state.
+    Without `origin`, the candidates are the remotes that `main` and `master` track, or else those that any branch
+    tracks, or else all remotes. The checked-out branch has no effect, so switching branches never switches nyl's state.
     """
     remotes = repository.settings.by_subsection("remote", "url")
     if ORIGIN in remotes:
@@ -58,5 +58,5 @@ def own_place(repository: Repository) -> str:
 
 
 def is_own_url(repository: Repository, url: str) -> bool:
-    """Return whether a URL is a spelling of the project's remote."""
+    """Return whether a URL refers to the project's remote, ignoring differences such as the scheme and `.git`."""
     return comparable_url(url) == comparable_url(own_place(repository))

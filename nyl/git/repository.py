@@ -1,7 +1,10 @@
-"""Discover a Git repository, identify its remote, and run commands in it.
+"""Find a Git repository, and run commands in it.
 
-`Repository.discover` finds the project's repository. `open_bare` opens another Git directory, such as a *mirror*: nyl's
-bare copy of another repository. Every `Repository` starts Git through a `Gateway`, which sets its environment.
+    repository = Repository.discover(Path.cwd(), os.environ, clock)
+    repository.checked("status", "--porcelain")
+
+`open_bare` opens another Git directory, such as a *mirror*: nyl's bare copy of another repository. Every `Repository`
+starts Git through a `Gateway`, which sets its environment variables.
 """
 
 import os
@@ -31,35 +34,7 @@ _ABSOLUTE_PATHS = "--path-format=absolute"
 _OID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 
 
-class Signing(Struct):
-    """Decides whether nyl signs its commits: if nyl.toml requests it, or after the remote has rejected an unsigned one.
-
-    Git's `commit.gpgSign` alone is not enough, because a signer may wait for a passphrase or a hardware key. Mirrors
-    use the project's Git configuration and directory.
-    """
-
-    config: Callable[[], GitConfig]
-    directory: Path
-    """The signer's working directory, for relative key paths."""
-    is_requested: Callable[[], bool] = lambda: False
-    """Returns `git.sign` from nyl.toml."""
-    is_required: bool = False
-    """Whether the remote rejected an unsigned commit and a signer is configured."""
-
-    def record_rejection(self, rejection: str) -> None:
-        """Sign all later commits if the remote demands it and Git is configured to sign."""
-        if demands_signature(rejection):
-            config = self.config()
-            is_enabled = (config.get("commit.gpgSign") or "").lower() in ("true", "yes", "on", "1")
-            self.is_required = is_enabled or bool(config.get("user.signingKey")) or self.is_requested()
-
-    def settings(self) -> list[tuple[str, str]]:
-        """Return the Git settings that select the signer and its key."""
-        names = ("gpg.", "user.signingkey")
-        return [(setting.name, setting.value) for setting in self.config().settings if setting.name.startswith(names)]
-
-
-class _Places(Struct, frozen=True):
+class _Layout(Struct, frozen=True):
     """A repository's directories and object format, as `git rev-parse` reports them."""
 
     git_dir: Path
@@ -71,8 +46,8 @@ class _Places(Struct, frozen=True):
 class Repository:
     """A repository on disk. Safe to use from several threads."""
 
-    def __init__(self, places: _Places, gateway: Gateway, clock: Clock, on_wait: WaitNotice) -> None:
-        self._places = places
+    def __init__(self, layout: _Layout, gateway: Gateway, clock: Clock, on_wait: WaitNotice) -> None:
+        self._layout = layout
         self._config: GitConfig | None = None
         self._config_lock = threading.Lock()
         self.gateway = gateway
@@ -98,17 +73,16 @@ class Repository:
         if not start.is_dir():
             raise _no_repository(start)
         gateway = replace(Gateway.from_environ(environ, calls), is_cancelled=is_cancelled)
-        foreign = _foreign_root(start)
-        if foreign is not None:  # Git would refuse a repository that another user owns, so mark this one as safe.
-            gateway = gateway.with_config([("safe.directory", str(foreign))])
-        return cls(_places(start, gateway), gateway, clock, on_wait)
+        if root := _root_of_other_user(start):  # Git would reject that repository unless it is marked as safe.
+            gateway = gateway.with_config([("safe.directory", str(root))])
+        return cls(_query_layout(start, gateway), gateway, clock, on_wait)
 
     @classmethod
     def open_bare(
         cls, git_dir: Path, object_format: str, gateway: Gateway, clock: Clock, on_wait: WaitNotice
     ) -> "Repository":
         """Open a bare repository of a known format without starting Git."""
-        return cls(_Places(git_dir, git_dir, object_format, None), gateway, clock, on_wait)
+        return cls(_Layout(git_dir, git_dir, object_format, None), gateway, clock, on_wait)
 
     def with_gitpython(self) -> "Repository":
         """Return a copy that runs its commands through GitPython. It is slow to import, so only mirrors use it."""
@@ -122,29 +96,29 @@ class Repository:
         return self._with_gateway(replace(self.gateway, deadline=deadline))
 
     def _with_gateway(self, gateway: Gateway) -> "Repository":
-        copy = Repository(self._places, gateway, self.clock, self.on_wait)
+        copy = Repository(self._layout, gateway, self.clock, self.on_wait)
         copy.signing = self.signing
         return copy
 
     @property
     def root(self) -> Path | None:
         """The root of the working tree; None in a bare repository."""
-        return self._places.root
+        return self._layout.root
 
     @property
     def git_dir(self) -> Path:
         """The Git directory of this working tree."""
-        return self._places.git_dir
+        return self._layout.git_dir
 
     @property
     def common_dir(self) -> Path:
         """The Git directory shared by all working trees."""
-        return self._places.common_dir
+        return self._layout.common_dir
 
     @property
     def object_format(self) -> str:
         """`sha1` or `sha256`."""
-        return self._places.object_format
+        return self._layout.object_format
 
     @property
     def null_oid(self) -> str:
@@ -242,38 +216,7 @@ class Repository:
         return self.root or self.git_dir
 
 
-def demands_signature(rejection: str) -> bool:
-    """Return whether a remote's rejection is about signatures. Git has no status code for this."""
-    return _MENTIONS_SIGNING.search(_WORD_WITH_SLASH.sub("", rejection)) is not None
-
-
-def _no_repository(start: Path) -> NylError:
-    return NylError(
-        Code.PROJECT_MISSING,
-        f"{start} is not a directory in a Git repository.",
-        "change to a repository, or create one with `git init` or `nyl init`",
-    )
-
-
-def _foreign_root(start: Path) -> Path | None:
-    """Return the repository root if another user owns it, in which case Git requires safe.directory."""
-    root = _repository_root(start.resolve())
-    if root is None:
-        return None
-    places = [root, root / ".git"]
-    owners = {path.lstat().st_uid for path in places if path.exists()}
-    return root if owners - {os.geteuid()} else None
-
-
-def _repository_root(start: Path) -> Path | None:
-    for folder in (start, *start.absolute().parents):
-        if (folder / ".git").exists() or ((folder / "HEAD").is_file() and (folder / "objects").is_dir()):
-            return folder
-    return None
-
-
-def _places(start: Path, gateway: Gateway) -> _Places:
-    # This also checks the version: Git before 2.31 echoes the unknown option.
+def _query_layout(start: Path, gateway: Gateway) -> _Layout:
     result = gateway.run(
         [
             "rev-parse",
@@ -287,7 +230,7 @@ def _places(start: Path, gateway: Gateway) -> _Places:
         start,
     )
     lines = os.fsdecode(result.stdout).split("\n")
-    if lines[0] == _ABSOLUTE_PATHS:
+    if lines[0] == _ABSOLUTE_PATHS:  # Git before 2.31 does not know this option, and echoes it.
         raise NylError(
             Code.GIT_UNAVAILABLE,
             "The installed Git is too old.",
@@ -296,8 +239,9 @@ def _places(start: Path, gateway: Gateway) -> _Places:
     if len(lines) < 4:
         raise _unusable(start, result)
     git_dir, common_dir, object_format, inside = lines[:4]
+    # In a bare repository, `--show-toplevel` fails after the first four lines are printed.
     root = Path(lines[4]) if inside == "true" and result.code == 0 else None
-    return _Places(Path(git_dir), Path(common_dir), object_format, root)
+    return _Layout(Path(git_dir), Path(common_dir), object_format, root)
 
 
 def _unusable(start: Path, result: GitResult) -> NylError:
@@ -308,3 +252,59 @@ def _unusable(start: Path, result: GitResult) -> NylError:
         f"Git cannot use the repository at {_repository_root(start)}: {result.stderr}",
         f"fix the error reported by `git -C {shlex.quote(str(start))} status`",
     )
+
+
+def _no_repository(start: Path) -> NylError:
+    return NylError(
+        Code.PROJECT_MISSING,
+        f"{start} is not a directory in a Git repository.",
+        "change to a repository, or create one with `git init` or `nyl init`",
+    )
+
+
+def _root_of_other_user(start: Path) -> Path | None:
+    root = _repository_root(start.resolve())
+    if root is None:
+        return None
+    owners = {path.lstat().st_uid for path in (root, root / ".git") if path.exists()}
+    return root if owners - {os.geteuid()} else None
+
+
+def _repository_root(start: Path) -> Path | None:
+    for folder in (start, *start.absolute().parents):
+        if (folder / ".git").exists() or ((folder / "HEAD").is_file() and (folder / "objects").is_dir()):
+            return folder
+    return None
+
+
+class Signing(Struct):
+    """Decides whether nyl signs its commits: if nyl.toml requests it, or after the remote has rejected an unsigned one.
+
+    Git's `commit.gpgSign` alone is not enough, because a signer may wait for a passphrase or a hardware key.
+    """
+
+    config: Callable[[], GitConfig]
+    """Returns the project's Git configuration, even when signing in a mirror."""
+    directory: Path
+    """The signer's working directory, for relative key paths."""
+    is_requested: Callable[[], bool] = lambda: False
+    """Returns `git.sign` from nyl.toml."""
+    is_required: bool = False
+    """Whether the remote rejected an unsigned commit and a signer is configured."""
+
+    def record_rejection(self, rejection: str) -> None:
+        """Sign all later commits if the remote demands it and Git is configured to sign."""
+        if demands_signature(rejection):
+            config = self.config()
+            is_enabled = (config.get("commit.gpgSign") or "").lower() in ("true", "yes", "on", "1")
+            self.is_required = is_enabled or bool(config.get("user.signingKey")) or self.is_requested()
+
+    def settings(self) -> list[tuple[str, str]]:
+        """Return the Git settings that select the signer and its key."""
+        names = ("gpg.", "user.signingkey")
+        return [(setting.name, setting.value) for setting in self.config().settings if setting.name.startswith(names)]
+
+
+def demands_signature(rejection: str) -> bool:
+    """Return whether a remote's rejection is about signatures. Git has no status code for this."""
+    return _MENTIONS_SIGNING.search(_WORD_WITH_SLASH.sub("", rejection)) is not None

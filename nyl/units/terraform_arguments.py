@@ -1,4 +1,4 @@
-"""Parse the options in a `TF_CLI_ARGS` variable."""
+"""Parse the options that a variable such as `TF_CLI_ARGS_plan="-target=db"` adds to Terraform's command line."""
 
 import re
 import shlex
@@ -9,7 +9,7 @@ PARTIAL = ("target", "target-file", "exclude", "exclude-file", "refresh-only", "
 SCOPE = (*PARTIAL, "replace", "destroy")
 """The Terraform options that select a plan's changes. `apply` accepts them with a saved plan, but ignores them."""
 STOPPING = (*SCOPE, "var", "var-file", "state", "backend-config", "from-module")
-"""The options that stop a Terraform unit if they are in a withheld `TF_CLI_ARGS` variable.
+"""The options that stop a Terraform unit if the user sets them in a variable that is not passed to the unit.
 
 Without them, Terraform would make other changes than the user intended, or use another state.
 """

@@ -13,8 +13,8 @@ The checks run in this order:
 2. For every unit kind, `withheld_targets` finds the variables that select a cluster or account.
 3. If the unit fails, `withheld_in_output` finds any other variable that the tool's output mentions.
 
-Each finding is a `Withheld`, and `Choices` adds the fixes that the user can choose from. `database_warnings` is a
-separate check for a whole environment. Messages never contain a variable's value.
+Each finding is a `Withheld`, to which `Advisor` adds a fix. `database_warnings` checks all units of an environment
+together. Messages never contain a variable's value.
 """
 
 import re
@@ -38,7 +38,7 @@ from nyl.units.terraform_arguments import (
     options_in,
 )
 
-_TARGETS = {
+_SELECTORS_BY_TARGET = {
     "a Kubernetes cluster": (
         *("KUBECONFIG", "KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS", "KUBE_CTX", "KUBE_CTX_CLUSTER", "KUBE_HOST"),
         *("HELM_KUBECONTEXT", "HELM_KUBEAPISERVER"),
@@ -57,16 +57,16 @@ _TARGETS = {
     "a container engine": ("DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"),
 }
 """The variables that select where a tool deploys, grouped by the words that a warning uses for that target."""
-_DATABASES = ("DATABASE_URL", "PGHOST", "PGDATABASE", "PGSERVICE", "MYSQL_HOST")
+_DATABASE_VARIABLES = ("DATABASE_URL", "PGHOST", "PGDATABASE", "PGSERVICE", "MYSQL_HOST")
 _CREDENTIALS = (
     *("AWS_ACCESS_KEY_ID", "AWS_ROLE_ARN", "AWS_SHARED_CREDENTIALS_FILE"),
     *("CLOUDSDK_AUTH_CREDENTIAL_FILE_OVERRIDE", "CLOUDSDK_AUTH_IMPERSONATE_SERVICE_ACCOUNT"),
     *("GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_IMPERSONATE_SERVICE_ACCOUNT"),
 )
-_SHAREABLE = frozenset(name for names in _TARGETS.values() for name in names if name not in _CREDENTIALS)
+_SHAREABLE = frozenset(name for names in _SELECTORS_BY_TARGET.values() for name in names if name not in _CREDENTIALS)
 """The variables that a warning may suggest passing to every unit: those that select a target, except credentials."""
 _KUBECONFIGS = frozenset({"KUBECONFIG", "KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS"})
-_DEFAULTS = {
+_TOOL_DEFAULTS = {
     "AWS_PROFILE": "default",
     "AWS_DEFAULT_PROFILE": "default",
     "AWS_CONFIG_FILE": "{home}/.aws/config",
@@ -76,7 +76,7 @@ _DEFAULTS = {
     "DOCKER_HOST": "unix:///var/run/docker.sock",
     "KUBECONFIG": "{home}/.kube/config",
 }
-"""The tools' defaults. Withholding a variable that is set to its default has no effect."""
+"""Withholding a variable that is set to its default has no effect."""
 _FROM_LOGIN_ACTIONS = (
     *("AWS_ACCESS_KEY_ID", "CLOUDSDK_AUTH_CREDENTIAL_FILE_OVERRIDE", "CLOUDSDK_CORE_PROJECT"),
     *("GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_CLOUD_PROJECT"),
@@ -141,12 +141,12 @@ class Start(Struct, frozen=True):
         environ: Mapping[str, str],
         operation: UnitOperation,
         arguments: Sequence[str],
-        declared: Collection[str],
+        secret_variables: Collection[str],
         receipt: ReceiptFacts | None,
     ) -> "Start":
-        """Describe a unit's start. `declared` lists all variables that come from GitHub secrets."""
-        secrets = requested_variables(spec, declared)
-        lacking = withheld_secrets(spec, environ, declared, receipt)
+        """Describe a unit's start. `secret_variables` lists all variables that come from GitHub secrets."""
+        secrets = requested_variables(spec, secret_variables)
+        lacking = withheld_secrets(spec, environ, secret_variables, receipt)
         return cls(spec, runner_variables(spec, environ), operation, arguments, secrets, lacking)
 
     def failure(self, unused: Collection[str]) -> Failed | None:
@@ -170,8 +170,99 @@ class Preflight(Struct, frozen=True):
     """The variables in `Start.lacking` that the tool would ignore."""
 
 
-class Choices(Struct, frozen=True):
-    """Advises the user on a withheld variable. The fields determine which fixes are possible for the unit."""
+def runner_variables(spec: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the runner's variables, except those that are empty and those that the unit sets or unsets."""
+    env = spec.get("env", {})
+    overridden = {*env.get("values", ()), *env.get("secrets", ())}
+    return {name: value for name, value in environ.items() if value and name not in overridden}
+
+
+def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[Withheld]:
+    """Yield a withheld TF_WORKSPACE, or TF_CLI_ARGS with an option such as -target, in case a script runs Terraform."""
+    for name, value in sorted(start.runner.items()):
+        if name in received:
+            continue
+        if name == "TF_WORKSPACE" and value != "default":
+            yield Withheld.that(name, "selects a workspace")
+        elif name.startswith("TF_CLI_ARGS"):
+            options = options_in(value)
+            enabled = [option for option in STOPPING if options.get(option)]
+            if enabled:
+                yield Withheld.that(name, f"contains -{enabled[0]}")
+
+
+def withheld_targets(
+    spec: Mapping[str, Any], environ: Mapping[str, str], always_passed: Collection[str] = ()
+) -> Iterator[Withheld]:
+    """Yield the withheld variables that select a cluster or account, unless the unit selects its own.
+
+    `always_passed` has the globs in `runner.variables`.
+    """
+    runner = runner_variables(spec, environ)
+    env = spec.get("env", {})
+    assigned = {*env.get("secrets", ()), *(name for name, value in env.get("values", {}).items() if value is not None)}
+    passed = (*env.get("passthrough", ()), *env.get("optional", ()), *always_passed)
+    for target, names in _SELECTORS_BY_TARGET.items():
+        for name in sorted(_effective_selectors(names, assigned)):
+            if name in runner and not _is_harmless(name, runner) and not covers(passed, name):
+                yield Withheld.that(name, f"selects {target}")
+
+
+def _effective_selectors(names: Collection[str], assigned: set[str]) -> Collection[str]:
+    """Return those of one target's variables that still matter if the unit sets the `assigned` variables itself.
+
+    If it sets AWS_PROFILE, no AWS variable matters. If it sets KUBE_CTX, the runner's KUBECONFIG still does, because
+    the tool looks up the context in that file.
+    """
+    if assigned.isdisjoint(names):
+        return names
+    kubeconfigs = _KUBECONFIGS.intersection(names)
+    if assigned.isdisjoint(kubeconfigs):
+        return kubeconfigs
+    return ()
+
+
+def _is_harmless(name: str, runner: Mapping[str, str]) -> bool:
+    if name in _FROM_LOGIN_ACTIONS:
+        return runner.get("RUNNER_ENVIRONMENT") == "github-hosted"
+    return runner[name] == _TOOL_DEFAULTS.get(name, "").format(home=runner.get("HOME"))
+
+
+def withheld_in_output(output: str, withheld: Collection[str], environ: Mapping[str, str]) -> Iterator[Withheld]:
+    """Yield the withheld variables that a failed tool's output mentions, as in `CDN_TOKEN: parameter not set`."""
+    for name in dict.fromkeys(_VARIABLE_NAME.findall(without_colours(output))):
+        if name in withheld and environ[name] and not name.startswith("NYL_"):
+            yield Withheld.that(name, "is set and appears in the error")
+
+
+def database_warnings(
+    environment: str, units: Iterable[RenderedUnit], environ: Mapping[str, str], always_passed: Collection[str]
+) -> Iterator[Diagnostic]:
+    """Warn if the runner sets a variable such as DATABASE_URL, but no unit of the environment receives any of them.
+
+    Call this before a script's first run. Most scripts use no database, so there is no warning for individual units.
+    """
+    exported = [name for name in _DATABASE_VARIABLES if environ.get(name)]
+    if not exported:
+        return
+    listed = list(always_passed)
+    for unit in units:
+        for field in ("passthrough", "optional", "secrets", "values"):
+            listed += unit.spec.get("env", {}).get(field, ())
+    if not any(covers(listed, name) for name in _DATABASE_VARIABLES):
+        yield Diagnostic(
+            Code.VARIABLE_WITHHELD,
+            f"No unit receives {enumerated(exported)}, so a script may use another database than in your shell.",
+            f"if a unit uses the database, add `passthrough: [{', '.join(exported)}]` to its `spec.env`, and "
+            "also list any variable with the user or password",
+            Severity.WARNING,
+            environment,
+            variables=tuple(exported),
+        )
+
+
+class Advisor(Struct, frozen=True):
+    """Suggests fixes for a withheld variable. The fields determine which fixes are possible for the unit."""
 
     is_editable: bool = True
     """False if the unit runs with a spec that is recorded in nyl's state, which the user cannot edit."""
@@ -181,8 +272,8 @@ class Choices(Struct, frozen=True):
     """Whether the unit's `spec.env` is its kind's default from nyl.toml, which a new `spec.env` would replace."""
 
     @classmethod
-    def of(cls, unit: RenderedUnit, environment: Environment, config: ProjectConfig) -> "Choices":
-        """Return the choices for a declared unit."""
+    def of(cls, unit: RenderedUnit, environment: Environment, config: ProjectConfig) -> "Advisor":
+        """Return the advisor for a declared unit."""
         default = config.unit_defaults.get(unit.kind, {}).get("env")
         inherits_env = default is not None and default == unit.spec.get("env")
         return cls(is_editable=True, admitted=environment.admission.passthrough, inherits_env=inherits_env)
@@ -217,88 +308,3 @@ class Choices(Struct, frozen=True):
                 fix += "; a change to `spec.env` runs the unit again"
         message = f"{withheld.problem}."
         return Diagnostic(Code.VARIABLE_WITHHELD, message, fix, Severity.WARNING, variables=(withheld.variable,))
-
-
-def runner_variables(spec: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the runner's variables, except those that are empty and those that the unit sets or unsets."""
-    env = spec.get("env", {})
-    overridden = {*env.get("values", ()), *env.get("secrets", ())}
-    return {name: value for name, value in environ.items() if value and name not in overridden}
-
-
-def withheld_targets(
-    spec: Mapping[str, Any], environ: Mapping[str, str], always_passed: Collection[str] = ()
-) -> Iterator[Withheld]:
-    """Yield the withheld variables that select a cluster or account, unless the unit selects its own."""
-    runner = runner_variables(spec, environ)
-    env = spec.get("env", {})
-    assigned = {*env.get("secrets", ()), *(name for name, value in env.get("values", {}).items() if value is not None)}
-    passed = (*env.get("passthrough", ()), *env.get("optional", ()), *always_passed)
-    for target, names in _TARGETS.items():
-        for name in sorted(_effective_selectors(names, assigned)):
-            if name in runner and not _is_harmless(name, runner) and not covers(passed, name):
-                yield Withheld.that(name, f"selects {target}")
-
-
-def _effective_selectors(names: Collection[str], assigned: set[str]) -> Collection[str]:
-    """Return those of one target's variables that still matter if the unit sets the `assigned` variables itself."""
-    if assigned.isdisjoint(names):
-        return names
-    kubeconfigs = _KUBECONFIGS.intersection(names)
-    if assigned.isdisjoint(kubeconfigs):
-        # The unit selects its own target. But a context, as in KUBE_CTX, is still looked up in a kubeconfig file.
-        return kubeconfigs
-    return ()
-
-
-def database_warnings(
-    environment: str, units: Iterable[RenderedUnit], environ: Mapping[str, str], always_passed: Collection[str]
-) -> Iterator[Diagnostic]:
-    """Warn if the runner sets a variable such as DATABASE_URL, but no unit of the environment receives any of them.
-
-    Call this before a script's first run. Most scripts use no database, so there is no warning for individual units.
-    """
-    exported = [name for name in _DATABASES if environ.get(name)]
-    if not exported:
-        return
-    listed = list(always_passed)
-    for unit in units:
-        for field in ("passthrough", "optional", "secrets", "values"):
-            listed += unit.spec.get("env", {}).get(field, ())
-    if not any(covers(listed, name) for name in _DATABASES):
-        yield Diagnostic(
-            Code.VARIABLE_WITHHELD,
-            f"No unit receives {enumerated(exported)}, so a script may use another database than in your shell.",
-            f"if a unit uses the database, add `passthrough: [{', '.join(exported)}]` to its `spec.env`, and "
-            "also list any variable with the user or password",
-            Severity.WARNING,
-            environment,
-            variables=tuple(exported),
-        )
-
-
-def withheld_in_output(output: str, withheld: Collection[str], environ: Mapping[str, str]) -> Iterator[Withheld]:
-    """Yield the withheld variables that a failed tool's output mentions, as in `CDN_TOKEN: parameter not set`."""
-    for name in dict.fromkeys(_VARIABLE_NAME.findall(without_colours(output))):
-        if name in withheld and environ[name] and not name.startswith("NYL_"):
-            yield Withheld.that(name, "is set and appears in the error")
-
-
-def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[Withheld]:
-    """Yield a withheld TF_WORKSPACE, or TF_CLI_ARGS with an option such as -target, in case a script runs Terraform."""
-    for name, value in sorted(start.runner.items()):
-        if name in received:
-            continue
-        if name == "TF_WORKSPACE" and value != "default":
-            yield Withheld.that(name, "selects a workspace")
-        elif name.startswith("TF_CLI_ARGS"):
-            options = options_in(value)
-            enabled = [option for option in STOPPING if options.get(option)]
-            if enabled:
-                yield Withheld.that(name, f"contains -{enabled[0]}")
-
-
-def _is_harmless(name: str, runner: Mapping[str, str]) -> bool:
-    if name in _FROM_LOGIN_ACTIONS:
-        return runner.get("RUNNER_ENVIRONMENT") == "github-hosted"
-    return runner[name] == _DEFAULTS.get(name, "").format(home=runner.get("HOME"))

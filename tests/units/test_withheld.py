@@ -13,7 +13,7 @@ from nyl.units.terraform.backend import Backend
 from nyl.units.terraform.overrides import find_override
 from nyl.units.terraform.preflight import exposed_secrets, with_overrides, withheld_variables
 from nyl.units.withheld import (
-    Choices,
+    Advisor,
     Start,
     UnitOperation,
     Withheld,
@@ -113,7 +113,7 @@ def test_an_option_that_the_spec_overrides_is_reported_with_the_field_to_change(
     passed = list(with_overrides((), start, start.runner, find))
 
     assert stop.stops
-    assert (origin or "spec.env.optional") in Choices().fix(stop)
+    assert (origin or "spec.env.optional") in Advisor().fix(stop)
     assert [each.stops for each in passed] == (WARNING if origin else NOTHING)
     assert all(origin in each.problem and "hunter2" not in each.problem for each in passed)
 
@@ -182,10 +182,10 @@ def test_a_script_gets_a_warning_for_the_variables_that_would_narrow_terraform()
 
 def test_the_fix_suggests_only_edits_that_can_work() -> None:
     withheld = Withheld.that("KUBECONFIG", "selects a cluster")
-    assert "admission" not in Choices(admitted=["KUBE*"]).fix(withheld)
-    assert "spec.admission.passthrough" in Choices(admitted=["AWS_*"]).fix(withheld)
-    assert "nyl.toml" in Choices(inherits_env=True).fix(withheld)
-    assert "spec.env.optional" not in Choices(is_editable=False).fix(withheld)
+    assert "admission" not in Advisor(admitted=["KUBE*"]).fix(withheld)
+    assert "spec.admission.passthrough" in Advisor(admitted=["AWS_*"]).fix(withheld)
+    assert "nyl.toml" in Advisor(inherits_env=True).fix(withheld)
+    assert "spec.env.optional" not in Advisor(is_editable=False).fix(withheld)
 
 
 @pytest.mark.parametrize(
@@ -231,13 +231,13 @@ def test_a_unit_lacks_a_withheld_secret_that_its_deployment_receives(
 @pytest.mark.parametrize(
     ("name", "choices", "is_suggested"),
     [
-        ("KUBECONFIG", Choices(), True),
-        ("KUBECONFIG", Choices(is_editable=False), True),
-        ("KUBECONFIG", Choices(admitted=["AWS_*"]), False),
-        ("AWS_ACCESS_KEY_ID", Choices(), False),
-        ("GOOGLE_CREDENTIALS", Choices(), False),
-        ("TF_ENCRYPTION", Choices(), False),
-        ("TF_WORKSPACE", Choices(), False),
+        ("KUBECONFIG", Advisor(), True),
+        ("KUBECONFIG", Advisor(is_editable=False), True),
+        ("KUBECONFIG", Advisor(admitted=["AWS_*"]), False),
+        ("AWS_ACCESS_KEY_ID", Advisor(), False),
+        ("GOOGLE_CREDENTIALS", Advisor(), False),
+        ("TF_ENCRYPTION", Advisor(), False),
+        ("TF_WORKSPACE", Advisor(), False),
     ],
 )
 def test_only_an_admitted_variable_that_is_no_credential_is_suggested_for_every_unit(name, choices, is_suggested):

@@ -15,7 +15,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.units.context import UnitContext
 from nyl.units.outcomes import Failed, FailureCategory
-from nyl.units.withheld import Choices, Preflight, Start, withheld_in_output, withheld_targets
+from nyl.units.withheld import Advisor, Preflight, Start, withheld_in_output, withheld_targets
 
 
 class WithheldVariables(Struct, frozen=True):
@@ -61,12 +61,12 @@ class WithheldVariables(Struct, frozen=True):
         warnings = (self._advice().warning(each) for each in named)
         return [replace(each, environment=self.environment, unit=self.unit.name) for each in warnings]
 
-    def _advice(self) -> Choices:
+    def _advice(self) -> Advisor:
         """Return the object that words a warning's fix, from the ways in which this unit can receive a variable."""
         rendered = self.invocation.rendered.get(self.environment)
         if self.is_editable and rendered is not None:
-            return Choices.of(self.unit.rendered, rendered.environment, rendered.project.config)
+            return Advisor.of(self.unit.rendered, rendered.environment, rendered.project.config)
         environment = self.invocation.workspace.worktree.environments.get(self.environment)
         if environment is None:
-            return Choices(self.is_editable)
-        return Choices(self.is_editable, environment.admission.passthrough)
+            return Advisor(self.is_editable)
+        return Advisor(self.is_editable, environment.admission.passthrough)

@@ -39,7 +39,7 @@ from nyl.engine.removal.teardown_requests import (
     request_teardown,
     request_warnings,
     requested_units,
-    without_refused,
+    without_rejected,
 )
 from nyl.engine.removal.teardown_warnings import waiting_warnings
 from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
@@ -131,7 +131,7 @@ def _plan_environment(
     if recorded_units.source_commit:  # --source was given
         rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 
-    # A teardown that cannot start destroys nothing, so `without_refused` drops its warning from step 2.
+    # A teardown that cannot start destroys nothing, so `without_rejected` drops its warning from step 2.
     denied_by_policy = [row.unit for row in rows if driver_plans.is_denied(row.unit)]
     cannot_start = rejected_teardowns(deletions.record.decisions, denied_by_policy)
     return EnvironmentReport(
@@ -141,7 +141,7 @@ def _plan_environment(
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
         diagnostics=(
-            *without_refused(forced_teardown_warnings, cannot_start),
+            *without_rejected(forced_teardown_warnings, cannot_start),
             *wait_warnings,
             *driver_plans.diagnostics,
         ),

@@ -1,4 +1,8 @@
-"""Set up a requested teardown, in the same way for `nyl teardown` and for its plan."""
+"""Set up a requested teardown, in the same way for `nyl teardown` and for its plan.
+
+For `nyl teardown -e dev --unit db`, `requested_units` checks that `db` is recorded, `request_teardown` adds the request
+to its document in the ledger, and `request_warnings` warns if `db` has Retain or is still in use.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence, Set
 from functools import partial
@@ -78,8 +82,7 @@ def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
 
     The ledger must already record that their teardown was requested.
     """
-    producers = ledger_producers(ledger)
-    consumers = dependents_of(producers)
+    consumers = dependents_of(ledger_producers(ledger))
     declared = owned_kinds(ledger.recorded)
     for name in sorted(named):
         document = ledger.desired_of(name)
@@ -96,15 +99,10 @@ def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
         if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
             objections.append("has `deletionPolicy: Retain`")
         if objections:
-            yield _forced_teardown(ledger, name, document, objections, is_declared=name in declared)
+            yield _forced_teardown_warning(ledger, name, document, objections, is_declared=name in declared)
 
 
-def without_refused(warnings: Iterable[Diagnostic], refused: Set[str]) -> list[Diagnostic]:
-    """Omit the `request_warnings` of refused teardowns, which destroy nothing."""
-    return [each for each in warnings if each.code is not Code.TEARDOWN_FORCED or each.unit not in refused]
-
-
-def _forced_teardown(
+def _forced_teardown_warning(
     ledger: Ledger, name: str, document: DesiredUnit, objections: Sequence[str], *, is_declared: bool
 ) -> Diagnostic:
     environment = ledger.snapshot.environment
@@ -114,15 +112,20 @@ def _forced_teardown(
         fix: str = Sentence("to keep it, cancel the request with ", abandon)
     else:
         effect = f"`nyl teardown` destroys unit {name} of {environment}"
-        fix = _recreation_step(document, is_declared=is_declared)
+        fix = _how_to_recreate(document, is_declared=is_declared)
     message = f"{effect}, although it {' and '.join(objections)}"
     return Diagnostic(Code.TEARDOWN_FORCED, message, fix, Severity.WARNING, environment, name)
 
 
-def _recreation_step(document: DesiredUnit, *, is_declared: bool) -> str:
+def _how_to_recreate(document: DesiredUnit, *, is_declared: bool) -> str:
     environment = document.unit.environment
     steps: list[object] = [] if is_declared else ["declare it and "]
     steps.append("run ")
     if document.deletion is not None and document.deletion.hold:
         steps += [command("resume", environment, unit=document.unit.name), " and "]
     return Sentence("to create it again afterwards, without its data, ", *steps, command("reconcile", environment))
+
+
+def without_rejected(warnings: Iterable[Diagnostic], rejected: Set[str]) -> list[Diagnostic]:
+    """Omit the `request_warnings` of rejected teardowns, which destroy nothing."""
+    return [each for each in warnings if each.code is not Code.TEARDOWN_FORCED or each.unit not in rejected]

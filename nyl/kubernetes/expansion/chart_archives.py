@@ -1,4 +1,7 @@
-"""Pack and unpack charts."""
+"""Unpack and pack Helm chart archives in memory, with size limits.
+
+For example, `unpacked` returns the member `web/Chart.yaml` of `web-1.2.3.tgz` as the file `Chart.yaml`.
+"""
 
 import hashlib
 import io
@@ -13,11 +16,10 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.kubernetes.expansion.tree_reader import read_regular_files as read_regular_files
 
 CHART_FILE = "Chart.yaml"
-MOST_BYTES = 100 * 1024 * 1024
-MOST_FILES = 20_000
+MAX_BYTES = 100 * 1024 * 1024
+MAX_FILES = 20_000
 _TAR_MAGIC = b"ustar"
 _TAR_MAGIC_OFFSET = 257
 _GZIP_FORMAT = 31
@@ -48,7 +50,7 @@ class ChartContent(Struct, frozen=True, dict=True):
 
 
 def unpack_chart(data: bytes, title: str) -> ChartContent:
-    """Like `unpacked`, but also require Chart.yaml, and raise NYL-CHART-MISSING instead of ValueError."""
+    """Like `unpacked`, but also require Chart.yaml, and raise NYL-CHART-MISSING. `title` names the chart in errors."""
     try:
         content = unpacked(data)
         if CHART_FILE not in content.files:
@@ -73,13 +75,13 @@ def unpacked(archive: bytes) -> ChartContent:
                     continue
                 _check_member(member)
                 size += member.size
-                if size > MOST_BYTES:
+                if size > MAX_BYTES:
                     raise _too_large()
                 data = opened.extractfile(member)
                 assert data is not None
                 files[_strip_top_directory(member.name)] = data.read()
-                if len(files) > MOST_FILES:
-                    raise ValueError(f"it contains more than {MOST_FILES:,} files")
+                if len(files) > MAX_FILES:
+                    raise ValueError(f"it contains more than {MAX_FILES:,} files")
     except (tarfile.TarError, EOFError) as error:
         raise ValueError(f"it is not a chart archive: {error}") from None
     return ChartContent(files)
@@ -88,20 +90,20 @@ def unpacked(archive: bytes) -> ChartContent:
 def _decompress(archive: bytes) -> bytes:
     if archive.startswith(_TAR_MAGIC, _TAR_MAGIC_OFFSET):
         return archive
-    engine = zlib.decompressobj(wbits=_GZIP_FORMAT)
+    decompressor = zlib.decompressobj(wbits=_GZIP_FORMAT)
     try:
-        data = engine.decompress(archive, MOST_BYTES + 1)
+        data = decompressor.decompress(archive, MAX_BYTES + 1)
     except zlib.error as error:
         raise ValueError(f"it is not a gzip or tar archive: {error}") from None
-    if len(data) > MOST_BYTES:
+    if len(data) > MAX_BYTES:
         raise _too_large()
-    if not engine.eof:
+    if not decompressor.eof:
         raise ValueError("it is truncated")
     return data
 
 
 def _too_large() -> ValueError:
-    return ValueError(f"it is larger than {MOST_BYTES // 1024**2} MiB when unpacked")
+    return ValueError(f"it is larger than {MAX_BYTES // 1024**2} MiB when unpacked")
 
 
 def _check_member(member: tarfile.TarInfo) -> None:

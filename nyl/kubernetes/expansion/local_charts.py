@@ -1,9 +1,7 @@
 """Load charts from the Release's repository (`local_chart`), or from a tag or commit of another (`git_chart`).
 
 A chart is a directory such as `./charts/web`, or an archive such as `./charts/web-1.2.3.tgz`. Files that Git ignores
-are never read. Archives are packed and unpacked in memory, with size limits.
-
-A parameter `title` names the chart in error messages, as in "the chart ./charts/web-1.2.3.tgz".
+are never read. A parameter `title` names the chart in error messages, as in "the chart ./charts/web".
 """
 
 import re
@@ -18,7 +16,6 @@ from nyl.kubernetes.expansion.chart_archives import CHART_FILE, ChartContent, un
 from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReference
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.tree_reader import TreeReader
-from nyl.kubernetes.expansion.tree_reader import read_regular_files as read_regular_files
 from nyl.kubernetes.sources.downloads import GitFiles
 from nyl.project.files.paths import local_path
 from nyl.project.files.trees import WholeTree
@@ -48,11 +45,11 @@ def local_chart(reference: ChartReference, project: ExpansionProject) -> FoundCh
 
     Raises NYL-CHART-MISSING, and NYL-PATH-REFUSED for a path or symlink that leaves the repository.
     """
-    candidates = _candidates(reference, project)
-    reader = TreeReader(project.files)
+    candidates = _candidate_paths(reference, project)
+    reader = TreeReader(project.files)  # records every file, directory and symlink that it reads
     found = _find_chart(reader, candidates)
     if found is None:
-        raise _missing(reference, project, candidates)
+        raise _not_found(reference, project, candidates)
     directory, content = found
     return FoundChart(content, reader.sources, frozenset(reader.folders), directory=directory, links=reader.links)
 
@@ -72,14 +69,6 @@ def git_chart(git: GitFiles, reference: ChartReference, title: str) -> ChartCont
     return content
 
 
-def chart_below(
-    files: WholeTree, folder: str, entries: Mapping[str, TreeEntry], reader: TreeReader | None = None
-) -> tuple[ChartContent, dict[str, str]]:
-    """Read the chart in `folder`, whose listing is `entries`. Also return each file's SHA-256 by repository path."""
-    reader = reader or TreeReader(files)
-    return ChartContent(reader.directory(folder, entries, f"the chart in {folder or 'the root'}")), reader.sources
-
-
 def pinned_commit(git: GitFiles, reference: ChartReference, title: str) -> str:
     """Resolve a Git reference's tag or commit ID. Raises NYL-CHART-UNPINNED for a branch."""
     if _COMMIT.fullmatch(reference.version):
@@ -92,7 +81,7 @@ def pinned_commit(git: GitFiles, reference: ChartReference, title: str) -> str:
     return commit
 
 
-def _candidates(reference: ChartReference, project: ExpansionProject) -> list[str]:
+def _candidate_paths(reference: ChartReference, project: ExpansionProject) -> list[str]:
     if reference.origin is ChartOrigin.LOCAL:
         return [local_path(reference.base, project.folder)]
     is_component = reference.origin is ChartOrigin.COMPONENT
@@ -107,11 +96,11 @@ def _find_chart(reader: TreeReader, candidates: list[str]) -> tuple[str, ChartCo
             return path, content
     # Only then try directories behind symlinks, and archives.
     for path in candidates:
-        real = reader.resolve(path)
-        if (content := _chart_directory(reader, real)) is not None:
+        resolved = reader.resolve(path)
+        if (content := _chart_directory(reader, resolved)) is not None:
             return path, content
         title = f"the chart {path}"
-        if path.endswith(ARCHIVES) and (archive := reader.file(real, title)) is not None:
+        if path.endswith(ARCHIVES) and (archive := reader.file(resolved, title)) is not None:
             return path, unpack_chart(archive, title)
     return None
 
@@ -124,7 +113,15 @@ def _chart_directory(reader: TreeReader, folder: str) -> ChartContent | None:
     return content
 
 
-def _missing(reference: ChartReference, project: ExpansionProject, candidates: list[str]) -> NylError:
+def chart_below(
+    files: WholeTree, folder: str, entries: Mapping[str, TreeEntry], reader: TreeReader | None = None
+) -> tuple[ChartContent, dict[str, str]]:
+    """Read the chart in `folder`, whose listing is `entries`. Also return each file's SHA-256 by repository path."""
+    reader = reader or TreeReader(files)
+    return ChartContent(reader.directory(folder, entries, f"the chart in {folder or 'the root'}")), reader.sources
+
+
+def _not_found(reference: ChartReference, project: ExpansionProject, candidates: list[str]) -> NylError:
     files = (path if path.endswith(ARCHIVES) else f"{path or '.'}/{CHART_FILE}" for path in candidates)
     searched = " and ".join(files) or "no search path"
     message = f"the chart {reference} was not found in {project.files.name}: looked for {searched}."

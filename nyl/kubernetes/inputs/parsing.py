@@ -1,4 +1,4 @@
-"""Parse input files."""
+"""Parse the JSON or YAML that supplies values for a Release's inputs, such as `images.json` or `--input size=2`."""
 
 import json
 from collections.abc import Iterable
@@ -20,7 +20,7 @@ _TOO_DEEP = f"it is nested more than {_MAX_DEPTH} levels deep"
 def read_document(data: bytes, file: str, kept_as: str | None = None) -> Any:
     """Parse a file as JSON if its name ends in `.json`, otherwise as YAML 1.2.
 
-    For a carry file, `kept_as` is the path at which it is published, and that name selects the format instead.
+    If the file will be published under another path, pass that as `kept_as`, and it selects the format instead.
     Raises NYL-YAML-INVALID for syntax errors, duplicate keys, non-finite numbers and multiple documents.
     """
     if is_pointer(data):
@@ -76,13 +76,13 @@ def _parse_int(text: str) -> int:
 def _check_depth(value: Any) -> None:
     level = [value]
     for _ in range(_MAX_DEPTH + 1):
-        level = [item for parent in level for item in _items(parent)]
+        level = [item for parent in level for item in _children(parent)]
         if not level:
             return
     raise ValueError(_TOO_DEEP)
 
 
-def _items(value: Any) -> Iterable[Any]:
+def _children(value: Any) -> Iterable[Any]:
     if isinstance(value, dict):
         return value.values()
     return value if isinstance(value, list) else ()

@@ -28,9 +28,7 @@ from nyl.kubernetes.inputs.bindings import (
     FromUnit,
     InlineValue,
 )
-from nyl.kubernetes.inputs.parsing import (
-    read_document,
-)
+from nyl.kubernetes.inputs.parsing import read_document
 from nyl.kubernetes.inputs.sources import (
     InputSources,
     carried_key,
@@ -85,7 +83,7 @@ class SourceReader:
         # The lambda defers `sources.state`, which loads the publication branch, until a binding needs it.
         self._read_state_file = cache(lambda path: sources.state.read(path))
         self._state_files: dict[str, CarriedFile] = {}
-        self._warnings: dict[Diagnostic, None] = {}
+        self._warnings: dict[Diagnostic, None] = {}  # an ordered set
         self.provenance: dict[str, str] = {}
         """The hex SHA-256 of each file that was read, by its path or a key such as `@publication/<path>`."""
 
@@ -124,9 +122,10 @@ class SourceReader:
         return _select_value(binding, InputSource.GIT, document, source.pointer, lock.path, where)
 
     def _from_unit(self, binding: Binding, source: FromUnit) -> Bound:
+        """Look up a `fromUnit` or `fromPromotion` value, which the caller supplies in the context."""
         units = self._context.units
         release = str(binding.address)
-        origin = InputSource(source.key)  # UNIT or PROMOTION
+        origin = InputSource(source.key)
         describe = describe_unit_reference if origin is InputSource.UNIT else describe_promotion_reference
         if units is None or units.values is None:
             return Bound(origin, binding.place, detail=describe(source.reference), is_known=False)
@@ -151,7 +150,7 @@ class SourceReader:
         return _select_value(binding, InputSource.PUBLICATION, document, source.pointer, source.path, _PUBLISHED)
 
     def _document(self, provenance_key: str, file: str, read: Callable[[], bytes], kept_as: str | None = None) -> Any:
-        """Parse a file once, and record its digest. `file` and `kept_as` are passed to `read_document`."""
+        """Parse a file once, and record its digest. The extension of `kept_as`, or else `file`, selects the format."""
         if provenance_key not in self._documents:
             content = read()
             self.provenance[provenance_key] = hashlib.sha256(content).hexdigest()
@@ -174,6 +173,15 @@ class SourceReader:
         self._warnings[Diagnostic(code, message, fix, Severity.WARNING, location=target.location)] = None
 
 
+def _select_value(
+    binding: Binding, source: InputSource, document: Any, pointer: str, file: str, where: str = ""
+) -> Bound:
+    """Bind the value at `pointer`. `where` follows the file's name in messages, as in " of the publication"."""
+    value = value_at(document, pointer, f"{file}{where}")
+    fragment = f"#{pointer}" if pointer else ""
+    return Bound(source, binding.place, value, detail=f"{file}{fragment}{where}")
+
+
 def value_at(document: Any, pointer: str, file: str) -> Any:
     """Return the value at a JSON pointer. Raises NYL-INPUT-UNRESOLVED if it does not exist."""
     try:
@@ -181,11 +189,3 @@ def value_at(document: Any, pointer: str, file: str) -> Any:
     except KeyError:
         message = f"The pointer {pointer} was not found in {file}."
         raise NylError(Code.INPUT_UNRESOLVED, message, "correct the pointer, or add the value to the file") from None
-
-
-def _select_value(
-    binding: Binding, source: InputSource, document: Any, pointer: str, file: str, where: str = ""
-) -> Bound:
-    value = value_at(document, pointer, f"{file}{where}")
-    fragment = f"#{pointer}" if pointer else ""
-    return Bound(source, binding.place, value, detail=f"{file}{fragment}{where}")

@@ -1,4 +1,9 @@
-"""Detect accidental removals."""
+"""Detect manifests that an update would remove only because nyl cannot read their declaration.
+
+For example, a typo in the `apiVersion` of the Release `web` makes it seem deleted, and Argo CD would prune its objects.
+A *tree* is a DeploymentTarget's rendered manifests. The existing tree's `index` lists the source files that it was
+rendered from. A source file is *dropped* if the newly rendered `tree` does not use it.
+"""
 
 import posixpath
 import re
@@ -19,10 +24,7 @@ _DECLARING_KINDS = frozenset({"Release", "ApplicationGroup"})
 
 
 def unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[str]) -> Iterator[NylError]:
-    """Yield an error for each unreadable declaration that may be the source of manifests about to be removed.
-
-    A source file is *dropped* if the old tree was rendered from it, and the new one is not.
-    """
+    """Yield an error for each unreadable declaration that may be the source of manifests about to be removed."""
     if not removed:
         return
     old_sources = _source_files(index.inputs)
@@ -33,7 +35,7 @@ def unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[st
     # By default, directories are named after the group and the Release, as in `platform/web/`.
     removed_directory_names = {part for path in removed for part in path.split("/")[:-1]}
 
-    def may_be_source(item: Unreadable) -> bool:
+    def may_declare_removed(item: Unreadable) -> bool:
         file = item.location.file
         has_declaring_kind = not _DECLARING_KINDS.isdisjoint(item.kinds)
         if item.is_opaque:
@@ -51,9 +53,11 @@ def unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[st
         # The document is well-formed but unknown to nyl, such as a Release with `apiVersion: apps/v1`.
         if not has_declaring_kind:
             return False
-        return file in dropped_sources or (file in changed_or_dropped and "ApplicationGroup" in item.kinds)
+        if "ApplicationGroup" in item.kinds:
+            return file in changed_or_dropped
+        return file in dropped_sources
 
-    for item in filter(may_be_source, tree.unreadable()):
+    for item in filter(may_declare_removed, tree.unreadable()):
         yield NylError(
             Code.DECLARATION_UNREADABLE,
             f"{item.location}: {item.problem}. It may declare manifests that DeploymentTarget {tree.target.name} would "

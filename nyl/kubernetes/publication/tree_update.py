@@ -1,14 +1,13 @@
 """Plan the file changes that replace a DeploymentTarget's existing manifests (its tree) with newly rendered ones.
 
-The tree's index, `_nyl/index.json`, lists the files that nyl owns and the source files that they were rendered from.
-For example, after the Release `web` is deleted, the update removes the files of `web` that the index lists.
+The tree's index, `_nyl/index.json`, lists the files that nyl owns. For example, after the Release `web` is deleted, the
+update removes the files of `web` that the index lists.
 
 Argo CD syncs each Release through an Application, and the Applications through a parent Application, the *catalog*.
 If `web` has delete hooks, Argo CD reads them from the branch while it deletes the Application. The files of `web`
 therefore stay, and the index lists them as *kept* instead of owned.
 
-Call `tree_update` to plan, and `TreeUpdate.check` before writing. The check also protects against accidental removals:
-if `web` only seems deleted because its `apiVersion` has a typo, the update is rejected.
+Call `tree_update` to plan, and `TreeUpdate.check` before writing.
 """
 
 from msgspec import Struct
@@ -28,13 +27,14 @@ from nyl.kubernetes.publication.removals import outliving_files
 
 
 class TreeUpdate(Struct, frozen=True):
-    """A planned update. `place` describes the destination in messages."""
+    """A planned update."""
 
     place: str
+    """The destination, as described in messages."""
     target: str
     changes: TreeChanges
     index: Index
-    """The index after the update. It is the existing one if the tree is unchanged."""
+    """The index after the update."""
     writes_index: bool
     unreadable: tuple[NylError, ...] = ()
     """Errors for missing source directories, or for removals that an unreadable declaration may have caused."""
@@ -83,8 +83,8 @@ def tree_update(
     # Decide which files are written, removed or kept.
     newly_kept = outliving_files(old, new)  # the files of removed Applications that have delete hooks
     already_kept = _remaining_kept_files(found, present)
-    # If an Application (`new.owner`) syncs a kept file's directory again, it would deploy that file. Treat the file as
-    # owned, so that the update removes or overwrites it.
+    # Suppose that `web` is added again. `new.owner` then finds an Application that syncs its directory, and would
+    # deploy the kept files. Treat them as owned, so that the update removes or overwrites them.
     owned_again = {path: present.digests[path] for path in already_kept if new.owner(path)}
     changes = tree_changes(_desired_files(tree, newly_kept), {**owned, **owned_again}, present)
     still_kept = {path: already_kept[path] for path in already_kept.keys() - owned_again}
@@ -113,47 +113,11 @@ def tree_update(
     )
 
 
-def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
-    """Return the error for a directory that contains another target's tree."""
-    return NylError(
-        Code.TREE_FOREIGN,
-        f"Cannot write DeploymentTarget {target.name} ({target.location}): {place} belongs to DeploymentTarget "
-        f"{owner}, according to its {INDEX_PATH}.",
-        f"set a separate `spec.publication.pathPrefix` for {target.name}; if {owner} was renamed, remove its tree "
-        "first",
-        location=target.location,
-    )
-
-
 def _remaining_kept_files(index: Index | None, present: ExistingFiles) -> dict[str, str]:
     """Return the digests of the files that earlier updates kept, except those that a user has since deleted."""
     if index is None:
         return {}
     return {path: digest for path, digest in index.kept.items() if path in present.digests}
-
-
-def _last_applications(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
-    """If the new tree has no `children` (Applications other than the catalog), return the last ones that it had.
-
-    Argo CD may still be deleting them, so a later teardown waits for them.
-    """
-    # A tree has at most one catalog, so a second file must be a child. Counting files avoids parsing them.
-    has_children = len(new.application_files) > 1 or bool(new.children)
-    if has_children:
-        return ()
-    return tuple(map(str, old.children)) or old_index.last_applications
-
-
-def _unconfirmed_deletions(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
-    """Return the Applications, removed now or earlier, that Argo CD deletes only after a person confirms."""
-    if old.application_files == new.application_files:
-        return old_index.unconfirmed
-    unconfirmed = set(old_index.unconfirmed)
-    for child in old.children:
-        if child.file not in new.paths and old.needing_confirmation(child):
-            unconfirmed.add(str(child))
-    still_deployed = set(map(str, new.children))
-    return tuple(sorted(unconfirmed - still_deployed))
 
 
 def _desired_files(tree: RenderedTree, newly_kept: set[str]) -> DesiredFiles:
@@ -183,6 +147,42 @@ def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | Non
         # With these records, the next run can reuse unchanged Releases. It trusts them only if the index matches the
         # digest in a unit's receipt, so they are omitted if no unit publishes the tree.
         releases=tree.records() if owner else {},
+    )
+
+
+def _last_applications(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
+    """Return the tree's last `children` (Applications other than the catalog) if it now has none, and otherwise ().
+
+    Argo CD may still be deleting them, so a later teardown waits for them.
+    """
+    # A tree has at most one catalog, so a second file must be a child. Counting files avoids parsing them.
+    has_children = len(new.application_files) > 1 or bool(new.children)
+    if has_children:
+        return ()
+    return tuple(map(str, old.children)) or old_index.last_applications
+
+
+def _unconfirmed_deletions(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
+    """Return the Applications, removed now or earlier, that Argo CD deletes only after a person confirms."""
+    if old.application_files == new.application_files:
+        return old_index.unconfirmed
+    unconfirmed = set(old_index.unconfirmed)
+    for child in old.children:
+        if child.file not in new.paths and old.needing_confirmation(child):
+            unconfirmed.add(str(child))
+    still_deployed = set(map(str, new.children))
+    return tuple(sorted(unconfirmed - still_deployed))
+
+
+def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
+    """Return the error for a directory that contains another target's tree."""
+    return NylError(
+        Code.TREE_FOREIGN,
+        f"Cannot write DeploymentTarget {target.name} ({target.location}): {place} belongs to DeploymentTarget "
+        f"{owner}, according to its {INDEX_PATH}.",
+        f"set a separate `spec.publication.pathPrefix` for {target.name}; if {owner} was renamed, remove its tree "
+        "first",
+        location=target.location,
     )
 
 

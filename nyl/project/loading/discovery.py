@@ -41,6 +41,155 @@ from nyl.project.units import RenderedKind, UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable
 
 
+def discover(tree: ProjectTree, config: ProjectConfig, kinds: UnitKinds, cache: Cache) -> "Project":
+    """Discover a project's resources. On failure, raises all errors together, including those in units' specs.
+
+    Documents are cached by file content, so only new and changed files are read.
+    """
+    return _discover(ResourceFiles(tree, config, cache), config, kinds)
+
+
+class Discovery:
+    """Discovers projects. Trees with identical files, such as a clean working tree and HEAD, share one result."""
+
+    def __init__(self, kinds: UnitKinds, cache: Cache) -> None:
+        self._kinds = kinds
+        self._cache = cache
+        self._known: list[tuple[ResourceFiles, Project]] = []
+        self._parsed_files: ParsedFiles = {}
+
+    def project(self, tree: ProjectTree, config: ProjectConfig) -> "Project":
+        """Return a tree's project. Raises the same errors as `discover`."""
+        files = self._files(tree, config)
+        for known_files, known_project in self._known:
+            # `identities` has each file's content hash by path.
+            has_same_files = known_files.identities == files.identities and known_files.links == files.links
+            if has_same_files and known_project.config == config:
+                return known_project
+        project = _discover(files, config, self._kinds)
+        self._known.append((files, project))
+        return project
+
+    def partial_project(self, tree: ProjectTree, config: ProjectConfig) -> "Project":
+        """Return a tree's project without its invalid resources. Raises NYL-FILE-INACCESSIBLE."""
+        return _build_project(self._files(tree, config), config, self._kinds, Problems())
+
+    def environments(self, tree: ProjectTree, config: ProjectConfig) -> tuple[Environment, ...]:
+        """Return a tree's valid Environments, ignoring invalid resources. Raises NYL-FILE-INACCESSIBLE."""
+        ignored = Problems()
+        resources = _NonUnitResources(self._files(tree, config).records(self._kinds, ignored))
+        environments, _groups, _repositories = _build_environments(resources, ignored)
+        return tuple(environments.values())
+
+    def _files(self, tree: ProjectTree, config: ProjectConfig) -> ResourceFiles:
+        return ResourceFiles(tree, config, self._cache, self._parsed_files)
+
+
+def _discover(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds) -> "Project":
+    problems = Problems()
+    project = _build_project(files, config, kinds, problems)
+    if len(problems):
+        _add_rendering_problems(project, problems)
+    problems.raise_any()
+    return project
+
+
+def _build_project(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds, problems: Problems) -> "Project":
+    records = files.records(kinds, problems)
+    resources = _NonUnitResources(records)
+    environments, groups, repositories = _build_environments(resources, problems)
+    paths = build_promotion_paths(resources.of_kind("PromotionPath", problems))
+    policies = build_policies(resources.of_kind("Policy", problems))
+    for error in _mistyped_policies(files):
+        problems.add(error)
+    units = list(_unit_documents(records, content_hashes=files.identities))
+    used_kinds = kinds_in_use(units, kinds, config, problems)  # reports and omits the kinds that have no driver
+    check_defaults(config, kinds, used_kinds, problems)  # the [units.<Kind>] sections of nyl.toml
+    supported = [unit for unit in units if (unit.api_version, unit.kind) in used_kinds]
+    kubernetes = kubernetes_records(records)
+    # `Project.templates` raises these errors later.
+    templates = build_templates(resources.of_kind("EnvironmentTemplate", files.template_problems))
+    return Project(
+        config, environments, groups, repositories, supported, used_kinds, files, kubernetes, paths, policies, templates
+    )
+
+
+def _mistyped_policies(files: ResourceFiles) -> Iterator[NylError]:
+    """Yield an error for each Policy that cannot be read, for example because of a typo in its `apiVersion`.
+
+    Other such resources are skipped with a warning, but without its Policy, every plan would pass.
+    """
+    for document in files.unreadable(foreign=False):
+        # A Policy with `apiVersion: v1` is not a typo: the Kubernetes scheduler has such a kind.
+        if "policy" in map(str.lower, document.kinds) and document.api_versions != ("v1",):
+            message = f"{document.location}: this Policy cannot be read: {document.problem}."
+            yield NylError(Code.RESOURCE_INVALID, message, document.fix, location=document.location)
+
+
+class _NonUnitResources:
+    def __init__(self, records: Mapping[str, FileRecord]) -> None:
+        self._entries = [
+            (record.kind, record.name, record.document, Location(file, record.line))
+            for file, file_record in records.items()
+            for record in file_record.resources
+        ]
+
+    def of_kind(self, kind: str, problems: Problems) -> list[tuple[Mapping[str, Any], Location]]:
+        """Return a kind's documents and locations, reporting duplicate names."""
+        first: dict[str, tuple[Mapping[str, Any], Location]] = {}
+        for resource_kind, name, document, location in self._entries:
+            if resource_kind != kind:
+                continue
+            if name not in first:
+                first[name] = (document, location)
+            else:
+                _document, earlier = first[name]
+                problems.add(
+                    NylError(
+                        Code.NAME_TAKEN,
+                        f"{location}: {kind} {name} is already declared at {earlier}.",
+                        "rename or remove one of the declarations",
+                        location=location,
+                    )
+                )
+        return list(first.values())
+
+
+def _build_environments(
+    resources: _NonUnitResources, problems: Problems
+) -> tuple[dict[str, Environment], dict[str, EnvironmentGroup], dict[str, GitRepository]]:
+    repositories = build_repositories(resources.of_kind("GitRepository", problems), problems)
+    groups = build_groups(resources.of_kind("EnvironmentGroup", problems))
+    environments = build_environments(resources.of_kind("Environment", problems), groups, repositories, problems)
+    return environments, groups, repositories
+
+
+def _unit_documents(records: Mapping[str, FileRecord], content_hashes: Mapping[str, str]) -> Iterator[UnitDocument]:
+    for file, record in records.items():
+        for unit in record.units:
+            yield UnitDocument(
+                api_version=unit.api_version,
+                kind=unit.kind,
+                name=unit.name,
+                labels=unit.labels,
+                location=Location(file, unit.line),
+                blob=content_hashes[file],
+                index=unit.index,
+                spec_line=unit.spec_line,
+                spec_digest=unit.spec_digest,
+                templated=unit.templated,
+            )
+
+
+def _add_rendering_problems(project: "Project", problems: Problems) -> None:
+    """Render an invalid project anyway, so that the errors in its units' specs are reported with the others."""
+    for environment in project.environments.values():
+        try:
+            project.render(environment)
+        except NylError as error:
+            problems.add(error)
+
+
 class Project:
     """The resources declared in one source tree."""
 
@@ -65,7 +214,7 @@ class Project:
         """The `declared` environments, and the previews that the command works on."""
         self._templates = templates or {}
         self.groups = groups
-        """The EnvironmentGroups. The ApplicationGroups are in `kubernetes.groups`."""
+        """The EnvironmentGroups."""
         self.repositories = repositories
         self.units = tuple(units)
         self._declared_kubernetes = kubernetes
@@ -104,9 +253,9 @@ class Project:
 
         If a preview's EnvironmentTemplate has a `target`, the preview gets a copy of that DeploymentTarget. The
         EnvironmentTemplate is read from this project, so a teardown finds the copy in the commit that it runs from.
-        `kubernetes/rendering/previews.py` checks the Kubernetes objects of a copy.
         """
-        if not previews and self.environments is self.declared:
+        has_previews = self.environments is not self.declared
+        if not previews and not has_previews:
             return self
         project = copy(self)
         project.environments = {**self.declared, **previews}
@@ -213,153 +362,3 @@ class Project:
         """Return whether the line at `location` contains `text`."""
         lines = self._files.text(location.file).split("\n")
         return 0 < location.line <= len(lines) and text in lines[location.line - 1]
-
-
-class Discovery:
-    """Discovers projects. Trees with identical files, such as a clean working tree and HEAD, share one result."""
-
-    def __init__(self, kinds: UnitKinds, cache: Cache) -> None:
-        self._kinds = kinds
-        self._cache = cache
-        self._known: list[tuple[ResourceFiles, Project]] = []
-        self._parsed_files: ParsedFiles = {}
-
-    def project(self, tree: ProjectTree, config: ProjectConfig) -> Project:
-        """Return a tree's project. Raises the same errors as `discover`."""
-        files = self._files(tree, config)
-        for known_files, known_project in self._known:
-            # `identities` has each file's content hash by path.
-            has_same_files = known_files.identities == files.identities and known_files.links == files.links
-            if has_same_files and known_project.config == config:
-                return known_project
-        project = _discover(files, config, self._kinds)
-        self._known.append((files, project))
-        return project
-
-    def partial_project(self, tree: ProjectTree, config: ProjectConfig) -> Project:
-        """Return a tree's project without its invalid resources. Raises NYL-FILE-INACCESSIBLE."""
-        return _build_project(self._files(tree, config), config, self._kinds, Problems())
-
-    def environments(self, tree: ProjectTree, config: ProjectConfig) -> tuple[Environment, ...]:
-        """Return a tree's valid Environments, ignoring invalid resources. Raises NYL-FILE-INACCESSIBLE."""
-        ignored = Problems()
-        resources = _Resources(self._files(tree, config).records(self._kinds, ignored))
-        environments, _groups, _repositories = _build_resources(resources, ignored)
-        return tuple(environments.values())
-
-    def _files(self, tree: ProjectTree, config: ProjectConfig) -> ResourceFiles:
-        return ResourceFiles(tree, config, self._cache, self._parsed_files)
-
-
-def discover(tree: ProjectTree, config: ProjectConfig, kinds: UnitKinds, cache: Cache) -> Project:
-    """Discover a project's resources. On failure, raises all errors together, including those in units' specs.
-
-    Documents are cached by file content, so only new and changed files are read.
-    """
-    return _discover(ResourceFiles(tree, config, cache), config, kinds)
-
-
-def _discover(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds) -> Project:
-    problems = Problems()
-    project = _build_project(files, config, kinds, problems)
-    if len(problems):
-        _add_rendering_problems(project, problems)
-    problems.raise_any()
-    return project
-
-
-def _build_project(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds, problems: Problems) -> Project:
-    records = files.records(kinds, problems)
-    resources = _Resources(records)
-    environments, groups, repositories = _build_resources(resources, problems)
-    paths = build_promotion_paths(resources.of_kind("PromotionPath", problems))
-    policies = build_policies(resources.of_kind("Policy", problems))
-    for error in _mistyped_policies(files):
-        problems.add(error)
-    units = list(_units(records, files.identities))
-    used_kinds = kinds_in_use(units, kinds, config, problems)
-    check_defaults(config, kinds, used_kinds, problems)
-    supported = [unit for unit in units if (unit.api_version, unit.kind) in used_kinds]
-    kubernetes = kubernetes_records(records)
-    templates = build_templates(resources.of_kind("EnvironmentTemplate", files.template_problems))
-    return Project(
-        config, environments, groups, repositories, supported, used_kinds, files, kubernetes, paths, policies, templates
-    )
-
-
-def _mistyped_policies(files: ResourceFiles) -> Iterator[NylError]:
-    """Yield an error for each Policy that cannot be read, for example because of a typo in its `apiVersion`.
-
-    Other such resources are skipped with a warning, but without its Policy, every plan would pass.
-    """
-    for document in files.unreadable(foreign=False):
-        # A Policy with `apiVersion: v1` is not a typo: the Kubernetes scheduler has such a kind.
-        if "policy" in map(str.lower, document.kinds) and document.api_versions != ("v1",):
-            message = f"{document.location}: this Policy cannot be read: {document.problem}."
-            yield NylError(Code.RESOURCE_INVALID, message, document.fix, location=document.location)
-
-
-class _Resources:
-    """A project's non-unit resources."""
-
-    def __init__(self, records: Mapping[str, FileRecord]) -> None:
-        self._entries = [
-            (record.kind, record.name, record.document, Location(file, record.line))
-            for file, file_record in records.items()
-            for record in file_record.resources
-        ]
-
-    def of_kind(self, kind: str, problems: Problems) -> list[tuple[Mapping[str, Any], Location]]:
-        """Return a kind's documents and locations, reporting duplicate names."""
-        first: dict[str, tuple[Mapping[str, Any], Location]] = {}
-        for resource_kind, name, document, location in self._entries:
-            if resource_kind != kind:
-                continue
-            if name not in first:
-                first[name] = (document, location)
-            else:
-                _document, earlier = first[name]
-                problems.add(
-                    NylError(
-                        Code.NAME_TAKEN,
-                        f"{location}: {kind} {name} is already declared at {earlier}.",
-                        "rename or remove one of the declarations",
-                        location=location,
-                    )
-                )
-        return list(first.values())
-
-
-def _build_resources(
-    resources: _Resources, problems: Problems
-) -> tuple[dict[str, Environment], dict[str, EnvironmentGroup], dict[str, GitRepository]]:
-    repositories = build_repositories(resources.of_kind("GitRepository", problems), problems)
-    groups = build_groups(resources.of_kind("EnvironmentGroup", problems))
-    environments = build_environments(resources.of_kind("Environment", problems), groups, repositories, problems)
-    return environments, groups, repositories
-
-
-def _units(records: Mapping[str, FileRecord], content_hashes: Mapping[str, str]) -> Iterator[UnitDocument]:
-    for file, record in records.items():
-        for unit in record.units:
-            yield UnitDocument(
-                api_version=unit.api_version,
-                kind=unit.kind,
-                name=unit.name,
-                labels=unit.labels,
-                location=Location(file, unit.line),
-                blob=content_hashes[file],
-                index=unit.index,
-                spec_line=unit.spec_line,
-                spec_digest=unit.spec_digest,
-                templated=unit.templated,
-            )
-
-
-def _add_rendering_problems(project: Project, problems: Problems) -> None:
-    """Render an invalid project anyway, so that the errors in its units' specs are reported with the others."""
-    for environment in project.environments.values():
-        try:
-            project.render(environment)
-        except NylError as error:
-            problems.add(error)

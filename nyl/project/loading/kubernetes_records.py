@@ -1,4 +1,8 @@
-"""Collect a project's Kubernetes resources."""
+"""Collect a project's Kubernetes resources, and add a DeploymentTarget for each preview.
+
+For example, the preview `pr-7` gets a copy of the DeploymentTarget `review` that publishes to the directory `pr-7`.
+`kubernetes/rendering/previews.py` later checks the Kubernetes objects of that copy.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -65,7 +69,7 @@ def _target_copy(document: Mapping[str, Any], preview: str) -> Mapping[str, Any]
 
 def kubernetes_records(records: Mapping[str, FileRecord]) -> KubernetesRecords:
     """Collect the Kubernetes resources from parsed files."""
-    kubernetes_kinds = frozenset(static_kinds())
+    kubernetes_kinds = frozenset(static_kinds())  # all Kubernetes kinds except ApplicationGroup and Release
     resources: list[tuple[str, Mapping[str, Any], Location]] = []
     groups: list[tuple[GroupRecord, Location]] = []
     releases: list[tuple[ReleaseRecord, Location]] = []

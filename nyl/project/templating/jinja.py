@@ -2,12 +2,12 @@
 
     TemplateEngine().at({"values": {"size": 2}}).render("size: {{ values.size }}")
 
-Rendering first produces a *draft*, which has a placeholder for each value that YAML could misread. An `Insertion` then
-replaces the placeholders with escaped values.
+Rendering first produces a *draft*, in which `Printer` puts a placeholder for each value that YAML could misread. An
+`Insertion` then replaces the placeholders with escaped values.
 
 Many files contain the same expressions and loops. A template is therefore split into *pieces*, here `size: ` and
 `{{ values.size }}`. `TemplateEngine` compiles each piece once, and `TemplateContext` renders it once per set of
-variables. Templates whose pieces interact, through `set`, macros or whitespace control, are not split.
+variables. Some templates, such as those with `set`, cannot be split and are rendered as a whole.
 """
 
 import re
@@ -28,22 +28,19 @@ from nyl.project.templating.escaping import Insertion
 from nyl.project.templating.limits import MAX_STEPS, LimitedEnvironment
 from nyl.project.templating.problems import ValueProblem
 from nyl.project.templating.size_estimates import MAX_SIZE, TemplateLimitExceeded
-from nyl.project.templating.splitting import (
-    Piece,
-    split_template,
-)
+from nyl.project.templating.splitting import Piece, split_template
 from nyl.project.templating.undefined import DescriptiveUndefined, UnknownKey, UnknownVariable
 
 # A mark is a source line number between two private-use characters. See `_mark_lines`.
 _MARK_START = "\ue000"
 _MARK_END = "\ue001"
 _MARK = re.compile(f"{_MARK_START}(\\d+){_MARK_END}")
-_FILE = "<spec>"
+_FILE = "<spec>"  # identifies a template's frames in a traceback
 # In the shell's `${#name}`, Jinja would read `{#` as the start of a comment, so it is disguised during parsing.
 _SHELL_LENGTH = "${#"
 _HIDDEN_SHELL_LENGTH = "${\0#"
 RAW_HINT = "to keep `{{`, `{%` or `{#` as literal text, wrap it in `{% raw %}...{% endraw %}`"
-_FORBIDDEN = (nodes.Include, nodes.Import, nodes.FromImport, nodes.Extends, nodes.Block)
+_LOADING_NODES = (nodes.Include, nodes.Import, nodes.FromImport, nodes.Extends, nodes.Block)
 
 
 class TemplateFailed(Exception):
@@ -114,13 +111,15 @@ class TemplateEngine:
 
     def draft(self, text: str, context: Mapping[str, Any]) -> str:
         """Render a piece or an unsplit template to a draft. Raises TemplateFailed."""
-        template = self._compiled.get(text)
-        if template is None:
-            template = self._compiled[text] = self._compile(text, marked=False)
-        return self._run(template, context)
+        if text not in self._compiled:
+            self._compiled[text] = self._compile(text, marked=False)
+        return self._run(self._compiled[text], context)
 
     def template_lines(self, text: str, context: Mapping[str, Any]) -> list[int]:
-        """Return the source line of each rendered line, or an empty list if rendering fails."""
+        """Return the source line of each line of the draft, or an empty list if rendering fails.
+
+        This renders the template again, with a mark that contains the line number before each line of literal text.
+        """
         self.start()
         try:
             marked = self._run(self._compile(text, marked=True), context)
@@ -148,7 +147,7 @@ class TemplateEngine:
     def _compile(self, text: str, marked: bool) -> Template:
         try:
             tree = self._environment.parse(text.replace(_SHELL_LENGTH, _HIDDEN_SHELL_LENGTH), filename=_FILE)
-            self._reject_includes(tree)
+            _reject_includes(tree)
             _Dialect().visit(tree)
             self._printer.instrument(tree)
             tree.set_environment(self._environment)
@@ -164,14 +163,6 @@ class TemplateEngine:
         except RecursionError:
             raise TemplateFailed(1, "it is nested too deeply", "simplify the template") from None
         return Template.from_code(self._environment, code, self._environment.globals)
-
-    def _reject_includes(self, tree: nodes.Template) -> None:
-        for node in tree.find_all(_FORBIDDEN):
-            raise TemplateFailed(
-                node.lineno,
-                f"`{type(node).__name__.lower()}` is not supported because templates cannot load other files",
-                "inline the text, or use a macro",
-            )
 
     def _run(self, template: Template, context: Mapping[str, Any]) -> str:
         self._printer.start()
@@ -211,7 +202,7 @@ class TemplateContext:
     def __init__(self, engine: TemplateEngine, context: Mapping[str, Any]) -> None:
         self._engine = engine
         self._context = context
-        self._rendered: dict[str, str] = {}
+        self._drafts: dict[str, str] = {}
         # Callers look up many lines of the same template in a row.
         self._last_rendering: _Rendering | None = None
         self._traced_text = ""
@@ -229,6 +220,14 @@ class TemplateContext:
             for problem in rendering.insertion.problems
         )
         return tuple(dict.fromkeys(located))
+
+    def template_line(self, text: str, rendered_line: int) -> int:
+        """Return the source line of a rendered line, both counted from 1. Falls back to 1."""
+        try:
+            rendering = self._render(text)
+        except TemplateFailed:
+            return 1
+        return self._source_line(rendering.source, rendering.insertion.draft_line(rendered_line))
 
     def _render(self, text: str) -> _Rendering:
         if self._last_rendering is None or self._last_rendering.template != text:
@@ -250,17 +249,9 @@ class TemplateContext:
         pieces = split_template(text)
         if pieces is None:
             return self._engine.draft(text, self._context)
-        parts = [piece.text if piece.is_literal else self._render_piece(piece) for piece in pieces]
+        parts = [self._draft_piece(piece) for piece in pieces]
         self._engine.check_size(sum(map(len, parts)))
         return "".join(parts)
-
-    def template_line(self, text: str, rendered_line: int) -> int:
-        """Return the source line of a rendered line, both counted from 1. Falls back to 1."""
-        try:
-            rendering = self._render(text)
-        except TemplateFailed:
-            return 1
-        return self._source_line(rendering.source, rendering.insertion.draft_line(rendered_line))
 
     def _source_line(self, text: str, draft_line: int) -> int:
         if self._traced_text != text:
@@ -281,7 +272,7 @@ class TemplateContext:
         lines: list[int] = []
         newlines_before = 0
         for piece in pieces:
-            rendered = piece.text if piece.is_literal else self._render_piece(piece)
+            rendered = self._draft_piece(piece)
             newlines = rendered.count("\n")
             # `offsets` are the lines of `rendered` to add, counted from 0. Skip line 0 if an earlier piece added it.
             first_offset = len(lines) - newlines_before
@@ -296,21 +287,29 @@ class TemplateContext:
             newlines_before += newlines
         return lines
 
-    def _render_piece(self, piece: Piece) -> str:
-        cached = self._rendered.get(piece.text)
-        if cached is not None:
-            return cached
-        try:
-            rendered = self._engine.draft(piece.text, self._context)
-        except TemplateFailed as failure:
-            failure.line += piece.line - 1
-            raise
-        self._rendered[piece.text] = rendered
-        return rendered
+    def _draft_piece(self, piece: Piece) -> str:
+        if piece.is_literal:
+            return piece.text
+        if piece.text not in self._drafts:
+            try:
+                self._drafts[piece.text] = self._engine.draft(piece.text, self._context)
+            except TemplateFailed as failure:
+                failure.line += piece.line - 1
+                raise
+        return self._drafts[piece.text]
+
+
+def _reject_includes(tree: nodes.Template) -> None:
+    for node in tree.find_all(_LOADING_NODES):
+        raise TemplateFailed(
+            node.lineno,
+            f"`{type(node).__name__.lower()}` is not supported because templates cannot load other files",
+            "inline the text, or use a macro",
+        )
 
 
 class _Dialect(NodeTransformer):
-    """Restores the shell's `${#`, and makes `values.items` a key lookup unless it is called."""
+    """Restores the shell's `${#`, and makes `values.items` read the key `items`. `values.items()` stays a call."""
 
     def generic_visit(self, node: nodes.Node, *args: Any, **kwargs: Any) -> nodes.Node:
         """Transform a node. If its parent is a call, `args[0]` is the node of the called function."""
@@ -327,7 +326,6 @@ class _Dialect(NodeTransformer):
 
 
 def _mark_lines(tree: nodes.Template) -> None:
-    """Prefix each literal line with its number, so that output can be traced to its source."""
     for node in tree.find_all(nodes.TemplateData):
         first, *rest = node.data.split("\n")
         numbered = (

@@ -1,15 +1,20 @@
-"""Split a template into pieces."""
+"""Split a Jinja template into pieces that can be compiled and rendered independently.
+
+For example, `size: {{ values.size }}` has the pieces `size: ` and `{{ values.size }}`. A template is not split if its
+pieces could interact, through `set`, macros or whitespace control.
+"""
 
 import re
 from dataclasses import dataclass
 from functools import lru_cache
 
 _TAG_CONTENT = r"""(?:[^{}%'"]|'[^'{}%\\]*'|"[^"{}%\\]*")*"""
+"""Code without `{`, `}` or `%`, whose quoted strings are closed and have no backslash."""
 _SIMPLE_TAG = re.compile(
     rf"\{{\{{(?![-+])(?:{_TAG_CONTENT})(?<![-+])\}}\}}"
     rf"|\{{%(?![-+])\s*(?P<word>for|endfor|if|elif|else|endif)\b{_TAG_CONTENT}(?<![-+])%\}}"
 )
-"""An expression, or a tag of a `for` or `if` block, without whitespace control and without `{`, `}` or `%` inside."""
+"""Matches `{{ size }}`, or a tag of a `for` or `if` block such as `{% if debug %}`, but not `{{- size }}`."""
 _TAG_OPEN = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
 """The start of any Jinja tag or comment. The shell's `${#name}` does not match."""
 _BLOCK_OPENERS = frozenset({"for", "if"})
@@ -57,8 +62,8 @@ def split_template(text: str) -> tuple[Piece, ...] | None:
     return tuple(pieces)
 
 
-def _append(result: list[Piece], text: str, line: int, *, is_literal: bool) -> int:
+def _append(pieces: list[Piece], text: str, line: int, *, is_literal: bool) -> int:
     """Append a piece unless it is empty, and return the line on which the next piece starts."""
     if text:
-        result.append(Piece(text, line, is_literal))
+        pieces.append(Piece(text, line, is_literal))
     return line + text.count("\n")

@@ -1,4 +1,7 @@
-"""Describe undefined variables and keys."""
+"""Raise specific errors for undefined names in a template, so that nyl can suggest a correction.
+
+For example, `{{ values.szie }}` raises `UnknownKey` with the message "'szie' is undefined (did you mean size?)".
+"""
 
 from collections.abc import Mapping
 from functools import partial
@@ -11,14 +14,14 @@ from nyl.core.text import nearest
 
 
 class DescriptiveUndefined(StrictUndefined):
-    """Reports an undefined key with a suggestion, instead of Python type names."""
+    """The value of an undefined `name`, which Jinja looked up in `obj`. Using the value raises `exc`."""
 
     __slots__ = ()
 
     def __init__(
         self, hint: str | None = None, obj: Any = missing, name: Any = None, exc: Any = UndefinedError
     ) -> None:
-        if hint is None and obj is missing:
+        if hint is None and obj is missing:  # Jinja passes no object for a top-level variable.
             exc = partial(UnknownVariable, name)
         elif hint is None and isinstance(obj, Mapping) and isinstance(name, str):
             exc = partial(UnknownKey, obj, name)
@@ -51,7 +54,7 @@ class UnknownKey(UndefinedError):
         self._key = key
 
     def suggested_path(self, context: Mapping[str, Any]) -> str | None:
-        """Return the full path for a shortcut such as `environment.name`."""
+        """Return the path that the user probably meant, such as `environment.metadata.name` for `environment.name`."""
         variable = next((name for name, value in context.items() if value is self._parent), None)
         for section in ("metadata", "spec"):
             fields = self._parent.get(section)

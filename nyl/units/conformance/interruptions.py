@@ -1,14 +1,10 @@
-"""Conformance checks for a driver's handling of interruptions, plans and secrets.
+"""Check that a driver handles interruptions, by making each of its tool calls fail in turn.
 
-* `check_interruptions` makes each of the driver's tool calls fail in turn. For example, if `terraform apply` is killed,
-  the driver must not return `Succeeded`, and its recovery policy must then complete the unit.
-* `planning_problems` checks that a plan is repeatable and has no side effects, and that an unapproved change is not
-  applied.
-* `find_secret_leaks` looks for secrets where nyl cannot mask or reject them, such as in command-line arguments, which
-  all local users can read, and in the shared cache directory.
+For example, if `terraform apply` is killed, the driver must not return `Succeeded`, and its recovery policy must then
+complete the unit.
 
-A `Trial` is a test environment. `trial.run` calls the driver with a new context, and returns the outcome and any
-problems that it noticed. A *sandbox* is a trial in a temporary copy of the checkout. A `TrialStep` is one driver
+A `Trial` is a test environment, and a *sandbox* is a trial in a temporary copy of the checkout. `sandbox.run` calls the
+driver with a new context, and returns the outcome and any problems that it noticed. A `TrialStep` is one driver
 operation, such as `execute` or `verify`, and `step.ask` calls it. Each problem is a phrase about the driver.
 """
 
@@ -20,24 +16,9 @@ from msgspec import Struct
 
 from nyl.core.process.supervision import GRACE_SECONDS
 from nyl.units.conformance.trials import FaultTrace, ToolFault, Trial, TrialStep, trial_steps
-from nyl.units.driver import (
-    Capability,
-    Driver,
-    ReceiptFacts,
-    RecoveryPolicy,
-    ResolvedUnit,
-    TeardownOrder,
-    TearsDown,
-)
+from nyl.units.driver import Capability, Driver, ReceiptFacts, RecoveryPolicy, ResolvedUnit, TeardownOrder, TearsDown
 from nyl.units.execution import execute, inspect, tear_down, verify
-from nyl.units.outcomes import (
-    Failed,
-    NotApplied,
-    Removed,
-    Succeeded,
-    Verified,
-    Waiting,
-)
+from nyl.units.outcomes import Failed, NotApplied, Removed, Succeeded, Verified, Waiting
 
 _MAX_TOOL_CALLS = 40
 """Later calls in a step are assumed to be repetitions, such as polling."""
@@ -50,7 +31,7 @@ class _InterruptionTest(Struct, frozen=True):
     unit: ResolvedUnit
     receipt: ReceiptFacts
     trial: Trial
-    tried: Callable[[str, ToolFault], bool]
+    should_test: Callable[[str, ToolFault], bool]
 
 
 def check_interruptions(
@@ -83,7 +64,7 @@ def _inject_faults(
     """Run a step once per fault and tool call: every fault in the first call, then in the second, and so on."""
     problems: list[str] = []
     tested_programs: set[str] = set()
-    faults = [fault for fault in ToolFault if test.tried(step.name, fault)]
+    faults = [fault for fault in ToolFault if test.should_test(step.name, fault)]
     if not faults:
         return problems
     for call_number in range(1, _MAX_TOOL_CALLS + 1):
@@ -121,11 +102,9 @@ def _check_response(test: _InterruptionTest, step: TrialStep, trace: FaultTrace,
 
 def _verification_confirms(test: _InterruptionTest, step: TrialStep, sandbox: Trial) -> bool:
     """Return whether verification confirms the step's success, meaning that the interrupted tool was not essential."""
-    driver = test.driver
-    unit = test.unit
-    if not step.has_effects or Capability.VERIFY not in driver.capabilities(unit.spec):
+    if not step.has_effects or Capability.VERIFY not in test.driver.capabilities(test.unit.spec):
         return False
-    result, _ = sandbox.run(lambda context: verify(driver, unit, context, test.receipt))
+    result, _ = sandbox.run(lambda context: verify(test.driver, test.unit, context, test.receipt))
     # After a teardown the resources are missing, which verification reports as drift.
     expects_drift = step.name == "teardown"
     return isinstance(result, Verified) and result.drifted is expects_drift
@@ -162,11 +141,9 @@ def _recover_execution(test: _InterruptionTest, sandbox: Trial) -> list[str]:
 
 def _recover_teardown(test: _InterruptionTest, sandbox: Trial) -> list[str]:
     driver = cast(TearsDown, test.driver)
-    unit = test.unit
-    order = TeardownOrder()
-    if driver.teardown_recovery(unit.spec) is RecoveryPolicy.MANUAL:
+    if driver.teardown_recovery(test.unit.spec) is RecoveryPolicy.MANUAL:
         return []
-    outcome, _ = sandbox.run(lambda context: tear_down(driver, unit, context, test.receipt, order))
+    outcome, _ = sandbox.run(lambda context: tear_down(driver, test.unit, context, test.receipt, TeardownOrder()))
     return [] if isinstance(outcome, Removed | Waiting) else [f"does not converge, and returns {outcome!r},"]
 
 

@@ -1,4 +1,8 @@
-"""Look for leaked secrets."""
+"""Check that a driver does not leak secrets where nyl cannot mask or reject them.
+
+For example, all local users can read the arguments of `curl -u me:secret`. Each problem is a phrase about the driver,
+such as "passes a secret to curl as an argument". `masker.reveals(value)` returns whether a value contains a secret.
+"""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -17,29 +21,26 @@ from nyl.units.outcomes import Succeeded
 
 def find_secret_leaks(driver: Driver, unit: ResolvedUnit, trial: Trial) -> list[str]:
     """Report leaks of a unit's secrets and sensitive outputs."""
-    with trial.copied() as sandbox, private_folder() as shared:
+    with trial.copied() as sandbox, private_folder() as cache:
         outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
         if not isinstance(outcome, Succeeded):
             return [f"returns {outcome!r} instead of Succeeded"]
-        sandbox = replace(sandbox, shared=shared)  # All steps use this cache directory, which is searched below.
+        sandbox = replace(sandbox, shared=cache)  # All operations share this directory as `context.cache`.
         problems: list[str] = []
         for step in trial_steps(driver, unit, ReceiptFacts(outcome.outputs, outcome.artifacts)):
             problems += _step_leaks(unit, sandbox, step)
         secrets = Masker(trial.secrets.values())
-        problems += [f"leaves a secret in context.cache: {path}" for path in _files_with_secrets(secrets, shared)]
+        problems += [f"leaves a secret in context.cache: {path}" for path in _files_with_secrets(secrets, cache)]
     return problems
 
 
 def _step_leaks(unit: ResolvedUnit, sandbox: Trial, step: TrialStep) -> list[str]:
-    """Run a step, and look for secrets in its tools' arguments, the lines that it prints, and its outcome."""
-    contexts: list[TrialContext] = []
+    """Run one operation, such as `verify`, and look for secrets in its tools' arguments, its output and its outcome."""
 
-    def call(context: TrialContext) -> object:
-        contexts.append(context)
-        return step.ask(context)
+    def call_driver(context: TrialContext) -> tuple[object, TrialContext]:
+        return step.ask(context), context
 
-    outcome, problems = sandbox.run(call)
-    context = contexts[0]
+    (outcome, context), problems = sandbox.run(call_driver)
     if isinstance(outcome, Succeeded):
         # An output that is declared as sensitive is not a leak, but its value must not appear anywhere else.
         sensitive = {name: value for name, value in outcome.outputs.items() if _is_sensitive(unit, name)}

@@ -1,4 +1,9 @@
-"""Check a driver's plans."""
+"""Check that a driver's plan is repeatable and has no side effects, and that an unapproved change is not applied.
+
+Each problem is a phrase about the driver, such as "its plan modifies the checkout". `trial.run` calls the driver with a
+new context, and returns the outcome and any problems that it noticed. `trial.cancelled` calls it in a cancelled run,
+and reports a problem unless the outcome has one of the given types.
+"""
 
 import hashlib
 import json
@@ -7,31 +12,15 @@ from pathlib import Path
 
 from nyl.units.conformance.trials import Trial
 from nyl.units.context import UnitContext
-from nyl.units.driver import (
-    Capability,
-    Plans,
-    ReceiptFacts,
-    ResolvedUnit,
-    TeardownOrder,
-)
+from nyl.units.driver import Capability, Plans, ReceiptFacts, ResolvedUnit, TeardownOrder
 from nyl.units.execution import execute, plan, plan_teardown, tear_down
-from nyl.units.outcomes import (
-    AwaitingApproval,
-    Failed,
-    Outcome,
-    Planned,
-    PlanOutcome,
-    TeardownOutcome,
-)
+from nyl.units.outcomes import AwaitingApproval, Failed, Outcome, Planned, PlanOutcome, TeardownOutcome
 
 _UNMATCHED_DIGEST = "sha256:" + "0" * 64
 
 
 def planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial) -> list[str]:
-    """Return the problems of a unit's plan.
-
-    The unit is planned in a cancelled run, planned normally, and then executed with an approval for another change.
-    """
+    """Plan a unit in a cancelled run, plan it normally, and then execute it with an approval for another change."""
     no_receipt = ReceiptFacts()
 
     def run_plan(context: UnitContext) -> PlanOutcome:
@@ -99,15 +88,16 @@ def _document_problems(
     """Check the documents that policies would read, in `nyl plan` and before the change is applied."""
     documents = {f"its {label}": planned.document}
 
-    def stop(submitted: Planned, _text: Callable[[], str] | None) -> AwaitingApproval:
+    def record_and_stop(submitted: Planned, _text: Callable[[], str] | None) -> AwaitingApproval:
         documents[f"the {label} passed to context.confirm"] = submitted.document
         return AwaitingApproval(submitted.digest)
 
-    def submit(context: UnitContext) -> object:
-        context.check_plan = stop  # `context.confirm` calls this with the plan that the driver is about to apply.
+    def apply_until_confirmation(context: UnitContext) -> object:
+        # `context.confirm` calls this with the plan that the driver is about to apply.
+        context.check_plan = record_and_stop
         return apply(context)
 
-    trial.run(submit, approved_digest=_UNMATCHED_DIGEST)
+    trial.run(apply_until_confirmation, approved_digest=_UNMATCHED_DIGEST)
     for place, document in documents.items():
         if not isinstance(document, bytes):
             yield f"has the capability policy, but {place} has no `document` of type bytes"

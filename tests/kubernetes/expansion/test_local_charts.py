@@ -193,8 +193,8 @@ def test_members_that_are_not_files_of_the_chart_are_rejected(made: tarfile.TarI
 
 
 def test_archives_that_grow_are_rejected_before_they_do(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(chart_archives, "MOST_BYTES", 15_000)
-    monkeypatch.setattr(chart_archives, "MOST_FILES", 3)
+    monkeypatch.setattr(chart_archives, "MAX_BYTES", 15_000)
+    monkeypatch.setattr(chart_archives, "MAX_FILES", 3)
     with pytest.raises(ValueError, match="larger than"):
         unpacked(archive((member("web/x", size=20_000), b"\0" * 20_000)))
     with pytest.raises(ValueError, match="more than 3 files"):

@@ -125,7 +125,7 @@ def test_a_version_that_does_not_exist_is_reported_in_helms_words(
 def test_a_hostile_archive_is_rejected(
     tmp_path: Path, server: ChartServer, archive: bytes, reported: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(chart_archives, "MOST_BYTES", 1024 * 1024)
+    monkeypatch.setattr(chart_archives, "MAX_BYTES", 1024 * 1024)
     server.add_chart("web", "1.2.3", chart_files("web"))
     server.files["/web-1.2.3.tgz"] = archive
     chart = helm_chart({"repository": server.url, "name": "web", "version": "1.2.3"})
