@@ -194,7 +194,8 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
             recorded_unit.unit,
             recorded_unit.place,
             record_and_run,
-            recorded=receipt,
+            receipt=receipt,
+            is_recorded=True,
             operation=UnitOperation.NATIVE,
             arguments=request.arguments,
         )

@@ -69,7 +69,12 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
     with open_executor(Invocation.unrendered(workspace), recorded_units) as executor:
         # `work` checks out the unit's files, and calls the function there.
         outcome = executor.work(
-            loaded.unit, loaded.place, unlock_in_checkout, recorded=receipt, operation=UnitOperation.NATIVE
+            loaded.unit,
+            loaded.place,
+            unlock_in_checkout,
+            receipt=receipt,
+            is_recorded=True,
+            operation=UnitOperation.NATIVE,
         )
     if isinstance(outcome, Failed):
         outcome = ToolOutcome(problem=outcome.message)

@@ -1,10 +1,12 @@
-"""Read the *owners* of resources from nyl's state: the recorded or started units, each with its claims.
+"""Read the units that own resources from nyl's state.
 
 Suppose that `dev/db` is about to apply a Terraform state that `prod/db` already uses. `owners_in_other_environments`
-indexes the units of `prod` by their claims, so that `ClaimGuard` finds the conflict.
+returns `prod/db` as a `Claimant`, which is a unit with its claims, so that the run finds the conflict. The claims are:
 
-`Claims` map each resource to its instance id, such as a Terraform state's lineage, or to None if the id is unknown. If
-`Claims` is None itself, the unit's resources are unknown.
+    {"db.tfstate": "7f3a"}   the resource exists, and has this id, such as a Terraform state's lineage
+    {"db.tfstate": None}     it has existed, but its id is unknown
+    {"db.tfstate": ABSENT}   it is only reserved: it does not exist yet, or has no id
+    None                     the unit's resources are unknown
 """
 
 from collections.abc import Iterator, Mapping
@@ -26,28 +28,29 @@ from nyl.units.claims import ClaimSource
 from nyl.units.outcomes import FailureCategory
 
 
-def owners_in_other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:
+def owners_in_other_environments(states: States, environment: str) -> Mapping[str, ClaimIndex | NylError]:
     """Read the owners in every other environment, including undeclared ones with a state on `nyl/<name>/desired`."""
     project = states.workspace.worktree
     found = dict[str, ReadState | NylError]()
     declared = project.declared
-    is_preview = own in project.environments and project.environments[own].is_preview
+    is_preview = environment in project.environments and project.environments[environment].is_preview
     if is_preview:
         from nyl.engine.prepare.previews import states_outside_checkout
 
-        # A pull request can hide an owner by editing or deleting its Environment.
-        found = states_outside_checkout(states, own)
-    found |= states.read_all(declared[name] for name in sorted(declared.keys() - {own}))
+        # A pull request can hide an owner by editing or deleting its Environment. So also read the states that the
+        # default branch declares, and those of the other previews.
+        found = states_outside_checkout(states, environment)
+    found |= states.read_all(declared[name] for name in sorted(declared.keys() - {environment}))
     for name, location in states.undeclared_locations().items():
         try:
-            store = states.unchecked_at(name, location)
+            store = states.unchecked_at(name, location)  # opens it without an Environment
             found[name] = store, store.read(cached=True)
         except NylError as error:
             # Other errors mean that the branch holds no usable state, for example because the state was moved.
             if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
                 found[name] = error
     # An uninitialized environment is included, so that the guard rereads it and notices its first run.
-    names = found.keys() | (declared.keys() - {own})
+    names = found.keys() | (declared.keys() - {environment})
     return {name: _index_owners(states, found.get(name)) for name in sorted(names)}
 
 
@@ -78,13 +81,13 @@ def recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: Obs
     """Return a recorded unit with its claims."""
     unit = document.unit
     has_receipt = observed is not None and observed.receipt is not None
-    claims = _recorded_claims(units, document, observed, has_receipt=has_receipt)
+    claims = _stored_or_derived_claims(units, document, observed, has_receipt=has_receipt)
     condition = observed.condition if observed else None
-    refused = condition is not None and condition.category == FailureCategory.OWNERSHIP
-    return Claimant(unit.environment, unit.name, unit.kind, claims, unit.uid, applied=has_receipt, refused=refused)
+    had_conflict = condition is not None and condition.category == FailureCategory.OWNERSHIP  # in its last attempt
+    return Claimant(unit.environment, unit.name, unit.kind, claims, unit.uid, applied=has_receipt, refused=had_conflict)
 
 
-def _recorded_claims(
+def _stored_or_derived_claims(
     units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None, *, has_receipt: bool
 ) -> Claims | None:
     """Return the claims that a unit's driver confirmed, or else those of its start record."""
@@ -97,24 +100,24 @@ def _recorded_claims(
     if document.unit.uid is None:  # It never ran, or was torn down.
         return None
     # Earlier releases of nyl stored no claims, so they are derived from the unit's source.
-    claims = _derive_claims(units, document)
+    claims = _claims_from_any_available_source(units, document)
     if claims and has_receipt:
-        # The receipt shows that the resources existed, but their instance ids are unknown.
+        # The source gives each claim the id ABSENT. The receipt shows that the resources existed, so use None instead.
         return dict.fromkeys(claims)
     return claims
 
 
-def _derive_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
+def _claims_from_any_available_source(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
     with suppress(NylError):
-        return document_claims(units, document)
+        return claims_from_source(units, document)
     # The recorded commit can be gone after a force-push. The recorded spec with today's files is the best evidence.
     with suppress(NylError):
-        return document_claims(replace(units, source=units.workspace.head), document)
+        return claims_from_source(replace(units, source=units.workspace.head), document)
     return None
 
 
-def document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
-    """Determine claims from a desired document's resolved spec and source commits. Raises NylError."""
+def claims_from_source(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
+    """Derive a unit's claims from its resolved spec and source commits, without running it. Raises NylError."""
     workspace = units.workspace
     driver = workspace.recorded_driver(document.unit)
     if driver is None or not has_claims(driver, document.spec):

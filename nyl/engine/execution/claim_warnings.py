@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
-from nyl.engine.execution.claims import ClaimGuard, is_teardown_by_command
+from nyl.engine.execution.claims import ClaimGuard, is_requested_teardown
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.states import States
@@ -33,7 +33,7 @@ def claim_warnings(
     ledger = resolver.ledger
     warnings = []
     repository = states.store(prepared.environment).access.repository
-    # A guard remembers the claims that it reads. Do not use the run's own, because dead runs are not imported yet.
+    # Use a separate guard. Dead runs are not imported yet, so the run's guard would cache outdated claims.
     guard = ClaimGuard(states, RecordedUnits(states.workspace, prepared.name, repository))
     for name, unit in prepared.units.items():
         resolution = resolver.resolutions[name]
@@ -56,7 +56,7 @@ def _needs_claim_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledg
     if resolution.is_skipped or not has_named_claims:
         return False
     document = ledger.desired_of(unit.name)
-    if document is not None and is_teardown_by_command(document):
+    if document is not None and is_requested_teardown(document):
         # The pending teardown deletes the resources of the recorded claims, so none is left behind.
         return False
     recorded = rules.script_claims(document, ledger.observed_of(unit.name)) if document else {}

@@ -68,7 +68,7 @@ class RecordedUnit(Struct, frozen=True):
     """The checkouts in which its driver runs."""
     is_partly_removed: bool = False
     """Whether an earlier teardown is known to have started its destructive step."""
-    current: tuple[CurrentDirectory, ...] = ()
+    current_directories: tuple[CurrentDirectory, ...] = ()
     """For the teardown of a Terragrunt unit, its directory in the present-day commits that still have it."""
 
 
