@@ -11,6 +11,7 @@ from nyl.engine.prepare.selected_inputs import select_inputs
 from nyl.engine.prepare.units import CheckedUnit, inputs_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.units import RenderedUnit
+from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import SUFFIXES
 
 _CONFIGURATION = (*SUFFIXES, "terragrunt.hcl")
@@ -29,7 +30,11 @@ class ChangedFiles:
 
     def has_directory(self, directory: str) -> bool:
         """Return whether the pull request's commit has a directory."""
-        return self.workspace.objects.resolve(f"{self.commit}:{directory}", "") is not None
+        return self.workspace.objects.resolve(f"{self.commit}:{directory}", peel="") is not None  # any type of object
+
+    def tree_at(self, commit: str) -> SourceTree:
+        """Return the files of the base or of the pull request's commit."""
+        return self.workspace.content(commit).source_tree(self.workspace.objects, self.workspace.cache)
 
     @cached_property
     def deleted_modules(self) -> set[str]:
@@ -67,14 +72,16 @@ class ChangedFiles:
         return {path: entry.oid for path, entry in entries if posixpath.basename(path) == name}
 
     def _input_files(self, unit: RenderedUnit, commit: str) -> _Files:
-        """Return the files that a unit would read if all of its sources were at one commit."""
+        """Return a unit's input files, looking up every source in `commit`, even one that names another revision."""
         driver = self.workspace.driver_of(unit)
         inputs = inputs_of(unit, driver)
         # MAIN identifies the source commit, and any other source has the JSON Pointer of its field.
         source_ids = (MAIN, *(source.pointer for source in inputs.sources))
         contents = dict.fromkeys(source_ids, self.workspace.content(commit))
+        # The dependencies on other units do not affect which files are selected, so they are left empty.
         checked = CheckedUnit(unit, driver, references=(), needs=frozenset(), foreign=frozenset())
         selection = select_inputs(checked, inputs, contents, self._reader.tree)
+        # `unused` has the files that the unit's patterns match, but that cannot affect it.
         return {file.path: file.oid for source, file in selection.files if (source, file.path) not in selection.unused}
 
 

@@ -3,14 +3,10 @@
 Suppose that a pull request edits `live/prod/db`, whose unit is disabled. The change would get a green check and never
 be deployed. `unplanned_root_warnings` reports such a *root*, and `deleted_root_warnings` reports a deleted one whose
 resources would remain.
-
-Both also check Terragrunt's *stack files*. Each block in a `terragrunt.stack.hcl` *generates* a root's directory, which
-is not committed. A unit deploys one such directory, after its `spec.prepare` command has generated it.
 """
 
-import posixpath
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import PurePosixPath
 
@@ -18,11 +14,11 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
-from nyl.core.manual import STACK_FILES
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.discovery.changed_files import ChangedFiles
-from nyl.engine.discovery.missing_units import is_in_other_project, undeclared_directories
+from nyl.engine.discovery.changed_stacks import changed_stack_warnings, removed_block_directories
+from nyl.engine.discovery.missing_units import undeclared_directories
 from nyl.engine.prepare.derived.sources import AnalyzedSources
 from nyl.engine.prepare.units import is_terraform, source_analysis
 from nyl.engine.prepare.workspace import Workspace
@@ -31,10 +27,6 @@ from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import RenderedUnit, UnitDocument
-from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.terragrunt.directories import STACK_FILE, StackUnit, missing_stack_units, stack_units
-
-_MAX_LISTED = 3
 
 
 class _Instance(Struct, frozen=True):
@@ -56,7 +48,7 @@ class _Instance(Struct, frozen=True):
 
 
 def unplanned_root_warnings(changes: ChangedFiles, planned_environments: Collection[str]) -> Iterator[Diagnostic]:
-    """Yield NYL-ROOT-UNPLANNED for each root or stack file that has changed and lacks an enabled unit.
+    """Yield NYL-ROOT-UNPLANNED for each changed root or Terragrunt stack file that lacks an enabled unit.
 
     `planned_environments` are those of the plan that gets the warnings. Raises the errors of the changed project.
     """
@@ -64,63 +56,56 @@ def unplanned_root_warnings(changes: ChangedFiles, planned_environments: Collect
     instances = list(_instances(changes.workspace, project, changes.commit))
     yield from _disabled_root_warnings(project, instances, changes, planned_environments)
     yield from _undeclared_root_warnings(project, instances, changes)
-    yield from _stack_warnings(project, instances, changes)
+    enabled_units = [(each.unit, each.directory) for each in instances if each.is_enabled]
+    yield from changed_stack_warnings(project, enabled_units, changes)
 
 
 def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> Iterator[Diagnostic]:
-    """Yield NYL-ROOT-UNPLANNED for each root or stack block that was deleted, unless a plan shows its teardown.
+    """Yield NYL-ROOT-UNPLANNED for each deleted root or Terragrunt stack block, unless a plan shows its teardown.
 
     `stateless` are the environments without nyl's state, which have no teardowns. Raises the project's errors at the
     base and at the pull request's commit.
     """
-    removed_block_directories = _removed_block_directories(changes)
-    if not changes.deleted_modules and not removed_block_directories:
+    removed_blocks = removed_block_directories(changes)
+    if not changes.deleted_modules and not removed_blocks:
         return
     workspace = changes.workspace
     old_project = workspace.project_at(changes.base)
     old_instances = list(_instances(workspace, old_project, changes.base))
     old_units = [instance.unit for instance in old_instances]
-    # Collect the base's roots, with or without a unit, and find those that the pull request deletes.
     old_roots = {instance.directory for instance in old_instances}
-    old_roots.update(undeclared_directories(workspace, old_project, _tree_at(workspace, changes.base), old_units))
+    old_roots.update(undeclared_directories(workspace, old_project, changes.tree_at(changes.base), old_units))
+    deleted_roots = (old_roots & changes.deleted_modules) | _roots_of_blocks(removed_blocks, old_roots)
+    new_project = workspace.project_at(changes.commit)
+    new_instances = list(_instances(workspace, new_project, changes.commit))
 
-    removed_stack_roots = _generated_roots(removed_block_directories, old_roots)
-    deleted_roots = (old_roots & changes.deleted_modules) | removed_stack_roots
-    # A root needs no warning if a plan shows its teardown or fails, or if its unit now has another directory.
-    moved_or_failing = _moved_or_failing_units(changes, deleted=changes.deleted_modules | removed_stack_roots)
-    for instance in old_instances:
-        has_teardown = instance.is_enabled and instance.environment.name not in stateless
-        is_moved_or_failing = (instance.document.name, instance.environment.name) in moved_or_failing
-        if has_teardown or is_moved_or_failing:
-            deleted_roots.discard(instance.directory)
-    for directory in sorted(deleted_roots):
+    def needs_no_warning(old: _Instance) -> bool:
+        if old.is_enabled and old.environment.name not in stateless:
+            return True  # the environment's plan shows what happens to the unit
+        for new in new_instances:
+            if new.document.name != old.document.name or new.environment.name != old.environment.name:
+                continue
+            if new.is_enabled:
+                return True  # either it has moved, or its plan fails for lack of the directory
+            is_deleted = new.directory in deleted_roots or new.directory in changes.deleted_modules
+            if not is_deleted and changes.has_directory(new.directory):
+                return True  # the root has only moved
+        return False
+
+    deleted_instances = [old for old in old_instances if old.directory in deleted_roots]
+    for directory in sorted(deleted_roots - {old.directory for old in deleted_instances if needs_no_warning(old)}):
         message = f"This pull request deletes `{directory}`, but nyl plans no teardown for it, so its resources remain."
         fix = "unless the root has moved or its resources should stay, destroy them before you merge"
         yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING)
 
 
-def _generated_roots(block_directories: Collection[str], known_roots: Collection[str]) -> set[str]:
-    """Return the roots that stack blocks generate: those known under each block's directory, or else the directory."""
-    generated = set[str]()
+def _roots_of_blocks(block_directories: Collection[str], known_roots: Collection[str]) -> set[str]:
+    """Return the known roots under each stack block's directory, or the directory itself if it has none."""
+    roots = set[str]()
     for directory in block_directories:
         inside = {root for root in known_roots if PurePosixPath(root).is_relative_to(directory)}
-        generated |= inside or {directory}
-    return generated
-
-
-def _moved_or_failing_units(changes: ChangedFiles, deleted: Collection[str]) -> set[tuple[str, str]]:
-    """Return (unit, environment) for the pull request's units that need no warning about a `deleted` directory.
-
-    Either the unit's directory exists, so its root has only moved, or the unit is enabled and its plan fails instead.
-    """
-    workspace = changes.workspace
-    project = workspace.project_at(changes.commit)
-    units = set[tuple[str, str]]()
-    for instance in _instances(workspace, project, changes.commit):
-        has_module = instance.directory not in deleted and changes.has_directory(instance.directory)
-        if has_module or instance.is_enabled:
-            units.add((instance.document.name, instance.environment.name))
-    return units
+        roots |= inside or {directory}
+    return roots
 
 
 def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[_Instance]:
@@ -131,7 +116,8 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
     """
     sources = AnalyzedSources.at(workspace, project, commit)
     enabled_by_environment = {
-        name: _enabled_units(project, environment) for name, environment in project.environments.items()
+        name: project.render_adding(environment, Problems()).units  # without the units that fail to render
+        for name, environment in project.environments.items()
     }
     for document in project.units:
         driver = workspace.kinds.driver(document.api_version, document.kind)
@@ -139,9 +125,12 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
         if kind is None or not hasattr(driver, "source_analysis"):  # the hook that names a unit's directory
             continue
         selecting = [each for each in project.environments.values() if each.selects(document.labels)]
-        for environment in selecting or project.environments.values():
-            unit = enabled_by_environment[environment.name].get(document.name) if selecting else None
-            # A disabled or unselected unit is not rendered yet.
+        environments = selecting or list(project.environments.values())
+        for environment in environments:
+            unit = None
+            if selecting:
+                unit = enabled_by_environment[environment.name].get(document.name)
+            # Only enabled units have been rendered so far, so render a disabled or unselected one now.
             if unit is None and (spec := project.spec_of(document, environment)):
                 unit = rendered_unit(document, spec, kind)
             if unit is None:
@@ -227,7 +216,7 @@ def _undeclared_root_warnings(
 ) -> Iterator[Diagnostic]:
     """Yield a warning for each changed root that has no unit at all."""
     units = [instance.unit for instance in instances]
-    tree = _tree_at(changes.workspace, changes.commit)
+    tree = changes.tree_at(changes.commit)
     for directory, location in sorted(undeclared_directories(changes.workspace, project, tree, units).items()):
         if changes.in_directory(directory):
             yield _undeclared_warning(directory, location, can_discover=any(map(is_terraform, units)))
@@ -240,83 +229,6 @@ def _undeclared_warning(directory: str, location: Location, *, can_discover: boo
     return _unplanned_root_warning(directory, "it has no unit", fix, location)
 
 
-def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[Diagnostic]:
-    """Yield a warning for each changed stack file that has a block which no unit generates."""
-    changed = _changed_stack_files(project, changes)
-    if not changed:
-        return
-    blocks = _stack_blocks(project, changes.workspace, changes.commit)
-    for path in sorted(changed):
-        missing = missing_stack_units(blocks, path, set(_generating_directories(instances, path, changes)))
-        if missing:
-            names = enumerated([f"`{each or '.'}`" for each in missing], _MAX_LISTED)
-            message = f"This pull request changes `{path}`, but nyl does not plan {names}, which no unit generates."
-            fix = f"enable a unit for each block, with this file in its `spec.files`; see {STACK_FILES}"
-            yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING, location=Location(path))
-
-
-def _generating_directories(instances: Sequence[_Instance], stack_file: str, changes: ChangedFiles) -> Iterator[str]:
-    """Yield the directories of the enabled units that have a `spec.prepare`, and the stack file as a changed input."""
-    for each in instances:
-        if not each.is_enabled or "prepare" not in each.unit.spec:
-            continue
-        with suppress(NylError):  # its plan reports the error
-            if stack_file in changes.of_unit(each.unit):
-                yield each.directory
-
-
-def _removed_block_directories(changes: ChangedFiles) -> set[str]:
-    """Return the directories of the stack blocks that the pull request removes."""
-    if not changes.named(STACK_FILE):
-        return set()
-    workspace = changes.workspace
-    project = workspace.project_at(changes.commit)
-    changed = _changed_stack_files(project, changes)
-    new_directories = [PurePosixPath(block.directory) for block in _stack_blocks(project, workspace, changes.commit)]
-    removed = set()
-    for block in _stack_blocks(project, workspace, changes.base):
-        old_directory = PurePosixPath(block.directory)
-        # For a block such as a remote stack, nyl knows only a parent of the directory, so nested paths match too.
-        may_remain = any(
-            each.is_relative_to(old_directory) or old_directory.is_relative_to(each) for each in new_directories
-        )
-        if changed.intersection(block.stack_files) and not may_remain:
-            removed.add(block.directory)
-    return removed
-
-
-def _stack_blocks(project: Project, workspace: Workspace, commit: str) -> list[StackUnit]:
-    """Return the blocks of a commit's stack files, without those of other projects."""
-    tree = _tree_at(workspace, commit)
-    files = [path for path, _ in workspace.listing(commit).ending_with([STACK_FILE])]
-    blocks = stack_units(tree, files)
-    return [each for each in blocks if not is_in_other_project(project, tree, posixpath.dirname(each.stack_files[0]))]
-
-
-def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
-    """Return the changed stack files, except those read by a unit, such as a Command, that may deploy every block."""
-    changed = changes.named(STACK_FILE)
-    if not changed:
-        return changed
-    for environment in project.environments.values():
-        for unit in _enabled_units(project, environment).values():
-            # A Terraform unit deploys at most one of the file's blocks, so the others must still be checked.
-            if is_terraform(unit):
-                continue
-            with suppress(NylError):  # its plan reports the error
-                changed -= changes.of_unit(unit)
-    return changed
-
-
 def _unplanned_root_warning(directory: str, cause: str, fix: str, location: Location) -> Diagnostic:
     message = f"This pull request changes `{directory or '.'}`, but nyl does not plan it, because {cause}."
     return Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING, location=location)
-
-
-def _enabled_units(project: Project, environment: Environment) -> Mapping[str, RenderedUnit]:
-    """Return an environment's enabled units, without those that fail to render."""
-    return project.render_adding(environment, Problems()).units
-
-
-def _tree_at(workspace: Workspace, commit: str) -> SourceTree:
-    return workspace.content(commit).source_tree(workspace.objects, workspace.cache)

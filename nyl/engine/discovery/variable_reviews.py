@@ -1,14 +1,12 @@
 """Report the variables that a repository's own jobs pass to Terraform, and that a generated unit would lack.
 
-Suppose that a workflow sets `TF_VAR_user: ${{ secrets.USER }}`. A unit receives that value only if both are true:
+Suppose that a workflow sets `TF_VAR_user: ${{ secrets.USER }}`. That line is a `JobVariable` with the name `user` and
+the source `secrets.USER`. Unless a variable file or the spec *assigns* the value, a unit receives it only if:
 
-* nyl's jobs *export* the variable, because [github] in nyl.toml lists it. `github.passed(environment)` has those.
+* nyl's jobs *export* `TF_VAR_user`, because [github] in nyl.toml lists it. `github.passed(environment)` has those.
 * The unit *requests* it, in `spec.env.passthrough` or `spec.env.optional`.
 
-Alternatively, a variable file or the spec can *assign* the value.
-
-The `review_` functions and `unreadable_module_warnings` report what one unit lacks. The `unexported_` functions
-collect the entries to add to [github]. `roots` has the unit's root module by environment.
+In this module, `set_by_jobs` has such lines, and `roots` has the unit's root module by environment.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -47,7 +45,7 @@ _ByName = dict[str, list[JobVariable]]
 def review_unset_variables(
     set_by_jobs: Sequence[JobVariable], root: RootModule, spec: Mapping[str, Any]
 ) -> Iterator[AdoptionProblem]:
-    """Report the required variables that have no value, and that no job mentions either.
+    """Report the required variables that have no value, and that appear in no job.
 
     `spec` includes the defaults from nyl.toml.
     """
@@ -67,11 +65,11 @@ def review_job_variables(
     set_by_jobs: Sequence[JobVariable],
     roots: Mapping[str, RootModule],
     spec: Mapping[str, Any],
-    defaults: Mapping[str, Any],
+    spec_defaults: Mapping[str, Any],
     github: GitHubSettings,
 ) -> Iterator[AdoptionProblem]:
-    """Report the variables that the jobs set and the unit lacks. `defaults` has the spec's defaults from nyl.toml."""
-    lacking, overridden = _lacking_and_overridden(set_by_jobs, roots, {**defaults, **spec}, github)
+    """Report the variables that the jobs set and the unit lacks. `spec_defaults` come from nyl.toml."""
+    lacking, overridden = _lacking_and_overridden(set_by_jobs, roots, {**spec_defaults, **spec}, github)
     from_github, from_steps, from_elsewhere = _split_by_origin(lacking)
     if from_github:
         problem = f"The unit lacks variables that your jobs set from GitHub:{_listed(from_github)}"
@@ -79,11 +77,11 @@ def review_job_variables(
             f"TF_VAR_{name}" in github.passed(environment) for name in from_github for environment in roots
         )
         export_fix = "" if all_exported else LIST_IN_SETTINGS
-        request_fix = _request_fix(from_github, spec, defaults)
+        request_fix = _request_fix(from_github, spec, spec_defaults)
         yield AdoptionProblem(problem, Clauses(export_fix, request_fix), hint=_OPTIONAL_HINT if request_fix else "")
     if from_steps:
         problem = f"The unit lacks variables that your jobs set from a step's output:{_listed(from_steps)}"
-        request_fix = _request_fix(from_steps, spec, defaults)
+        request_fix = _request_fix(from_steps, spec, spec_defaults)
         yield AdoptionProblem(problem, Clauses(_REPEAT_STEP, request_fix), hint=_IMAGE_TAG_HINT)
     if from_elsewhere:
         problem = f"The unit lacks variables that your jobs set:{_listed(from_elsewhere)}"
@@ -129,20 +127,21 @@ def unexported_variables(
 
 
 def unexported_requests(
-    set_by_jobs: Sequence[JobVariable], environments: Collection[str], spec: Mapping[str, Any], github: GitHubSettings
+    non_inputs: Sequence[JobVariable], environments: Collection[str], spec: Mapping[str, Any], github: GitHubSettings
 ) -> Iterator[JobVariable]:
-    """Yield the variables, such as a provider's token, that a unit requests and nyl's jobs do not export.
+    """Yield the jobs' other environment variables that a unit requests and nyl's jobs do not export.
 
-    `spec` includes the defaults from nyl.toml.
+    `non_inputs` have their full names, such as `CLOUDFLARE_API_TOKEN`. `spec` includes the defaults from nyl.toml.
     """
-    set_from_github = {each.name for each in set_by_jobs if each.source}
+    set_from_github = {each.name for each in non_inputs if each.source}
     requested = requested_variables(spec, set_from_github)
     unexported = {name for name in requested for environment in environments if name not in github.passed(environment)}
-    return (each for each in set_by_jobs if each.name in unexported and not is_reserved_variable(each.name))
+    return (each for each in non_inputs if each.name in unexported and not is_reserved_variable(each.name))
 
 
 def _split_by_origin(variables: _ByName) -> tuple[_ByName, _ByName, _ByName]:
-    """Split the variables by their occurrences: all from GitHub's secrets or variables, all from steps, or neither."""
+    """Split the variables by the origin of all their values: GitHub, a step's output, or anything else."""
+    # [github] in nyl.toml can list a value only if it is one of GitHub's secrets or variables.
     from_github = {name: uses for name, uses in variables.items() if all(each.is_listable for each in uses)}
     from_steps = {name: uses for name, uses in variables.items() if all(each.is_step_output for each in uses)}
     from_elsewhere = {name: variables[name] for name in variables.keys() - from_github.keys() - from_steps.keys()}
@@ -179,13 +178,13 @@ def _may_be_lacking(variable: JobVariable, root: RootModule, received: Collectio
     return f"TF_VAR_{variable.name}" not in received
 
 
-def _occurrences(set_by_jobs: Sequence[JobVariable], name: str, declared: Collection[str]) -> list[JobVariable]:
-    """Return where the jobs set a variable, or else where they mention it. `declared` are the module's variables."""
+def _occurrences(set_by_jobs: Sequence[JobVariable], name: str, module_variables: Collection[str]) -> list[JobVariable]:
+    """Return the lines that set a variable, or else those without a value, such as `export TF_VAR_user`."""
     lowered = name.lower()
     # Some jobs convert upper-case names to lower case. `TF_VAR_TAG` therefore counts as `tag`, unless the module also
     # declares `TAG`.
     in_any_case = (each for each in set_by_jobs if each.name.lower() == lowered)
-    matching = [each for each in in_any_case if each.name == name or each.name not in declared]
+    matching = [each for each in in_any_case if each.name == name or each.name not in module_variables]
     assignments = [each for each in matching if each.is_assignment]
     return assignments or matching
 
@@ -204,18 +203,17 @@ def _locations(locations: Sequence[Location]) -> str:
     return f"{', '.join(distinct[:_MAX_LOCATIONS])}{more}"
 
 
-def _request_fix(names: Collection[str], spec: Mapping[str, Any], defaults: Mapping[str, Any]) -> str:
+def _request_fix(names: Collection[str], spec: Mapping[str, Any], spec_defaults: Mapping[str, Any]) -> str:
     """Return the edit that requests the variables, or '' if the unit already does."""
     variables = {f"TF_VAR_{name}" for name in names}
-    # A generated unit already requests the variables without a default, in `spec.env.optional`. That is enough, because
-    # Terraform fails if a job lacks one of them.
-    unrequested = variables.difference(requested_variables({**defaults, **spec}, variables))
+    unrequested = variables.difference(requested_variables({**spec_defaults, **spec}, variables))
     if not unrequested:
         return ""
-    # The others need `passthrough`. With `optional`, a job that lacks the value would plan with the module's default.
+    # A generated unit already lists the module's required variables in `spec.env.optional`, so these have a default in
+    # the module. They need `passthrough`: with `optional`, a job that lacks the value would plan with that default.
     line = f"passthrough: [{', '.join(sorted(unrequested))}]"
     if "env" in spec:
         return f"add `{line}` under spec.env"
-    if "env" in defaults:
+    if "env" in spec_defaults:
         return f"copy the default env from nyl.toml to spec.env, and add `{line}` there"
     return f"add `env: {{{line}}}` under spec"
