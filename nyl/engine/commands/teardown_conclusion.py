@@ -46,7 +46,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     requested: TeardownRequested
     details: Mapping[str, object] = {}
     """More fields for the commit's summary, such as `sourceOverride` if this teardown has --source."""
-    repeated: CommandLine | None = None
+    rerun_command: CommandLine | None = None
     """The same `nyl teardown` command. Warnings suggest it, as a reconcile would lack its options and deploy too."""
     redeploy: CommandLine | None = None
     """The command that deploys the environment again."""
@@ -72,18 +72,19 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         return consumed_refs(self.ledger, self.facts.run)
 
     @property
-    def declared_kinds(self) -> Mapping[str, Kind]:
-        """Each unit's kind. It comes from the state, because a teardown does not read the declarations."""
+    def unit_kinds(self) -> Mapping[str, Kind]:
+        """Each recorded unit's kind. The run needs it to record a hold that arrives during the transition commit."""
         desired = self.ledger.snapshot.desired
         return {name: (doc.unit.api_version, doc.unit.kind) for name, doc in desired.items()}
 
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Build the transition, which is empty if nothing changed."""
-        self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, kinds={}))  # no source was rendered
+        # A teardown reads no declarations, so a held unit that is not in the state gets a placeholder kind.
+        self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, kinds={}))
         takeover = self.ledger.takeover
         body = summary(self.units, sorted(takeover.recovered), sorted(takeover.imported), self._summary_details)
         transition = ledger_transition(self.ledger, self.facts, self.units, body, runner, evaluated_at)
-        # If no unit changed, leave the environment's record (its source commit and former units) as it is too.
+        # If no unit changed, leave the environment's record as it is too.
         if not transition.desired:
             return transition
         return replace(transition, environment=self._environment_record())
@@ -109,23 +110,23 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         # Each of these removed units resembles another unit, as after a rename without `movedFrom`.
         for name in self.ledger.look_alikes:
             yield moved_warning(self.ledger, name)
-        yield from deletion_warnings(environment, self.deletions, self.repeated)
+        yield from deletion_warnings(environment, self.deletions, self.rerun_command)
         # `deletion_warnings` has already reported the teardowns that failed before they destroyed anything.
         reports = [report for report in self.units if report.unit not in self.deletions.failed_before_start]
-        yield from condition_warnings(environment, reports, request=self.repeated)
+        yield from condition_warnings(environment, reports, request=self.rerun_command)
 
     def _environment_record(self) -> EnvironmentRecord | None:
-        """Return the environment's new record, or None to keep the stored one.
-
-        The record changes in two cases. If a dead reconcile was imported, it gets that run's source commit. If no
-        deployed unit remains, it no longer lists the released units.
-        """
+        """Return the environment's new record, or None to keep the stored one."""
+        # If a dead reconcile was imported, the record gets that run's source commit.
         with_imported_commit = imported_record(self.ledger, self.override)
         record = with_imported_commit or self.ledger.snapshot.environment_record
         # Only an incarnation has a `uid`. A unit that was held before it ever ran has a document without one.
         is_fully_torn_down = not any(document.unit.uid for document in self.ledger.recorded.values())
         if is_fully_torn_down and record is not None and record.former_units:
-            return _without_released_units(record)
+            # `former_units` lists the units that were removed without a teardown, so that deploying an older commit can
+            # restore their receipts. Now they must run again instead. Keep those that moved to another environment.
+            moved = tuple(former for former in record.former_units if former.moved_to)
+            return replace(record, former_units=moved)
         return with_imported_commit
 
     @cached_property
@@ -150,40 +151,27 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         return document.lifecycle is LifecycleState.HELD and document.deletion is not None
 
     def _undeployed_report(self, name: str) -> UnitReport:
-        """Report a named unit that has nothing to tear down. It is listed as held, and does not fail the command."""
+        """Report a named unit that has nothing to tear down, such as one that is in the state only for its hold."""
         document = self.ledger.desired_of(name)
         kind = document.unit.kind if document else ""
         return UnitReport(name, kind, Result.HELD, detail="it is not deployed", exit=Exit.OK)
 
     def _dead_run_report(self, name: str) -> UnitReport:
-        """Report a unit that a dead run changed.
-
-        `imported_report` chooses FAILED or UNCERTAIN if the unit has a condition, then IMPORTED if `imported` is true,
-        and otherwise the result that is passed to it.
-        """
+        """Report a unit that a dead run changed, and for which this teardown has no result."""
         ledger = self.ledger
         document = ledger.desired_of(name) or ledger.snapshot.desired.get(name)
         kind = document.unit.kind if document else ""
         observed = ledger.observed_of(name)
         if name in ledger.dropped:  # its records are deleted, so there is no receipt to report
-            report = imported_report(name, kind, observed, Result.REMOVED, imported=False)
+            report = imported_report(name, kind, observed, otherwise=Result.REMOVED, imported=False)
         else:
             has_receipt = observed is not None and observed.receipt is not None
             is_imported = has_receipt and name in ledger.takeover.imported
-            report = imported_report(name, kind, observed, Result.PENDING_TEARDOWN, imported=is_imported)
+            # The fallback is for a unit that the dead run left with neither a condition nor a new receipt.
+            report = imported_report(name, kind, observed, otherwise=Result.PENDING_TEARDOWN, imported=is_imported)
         if report.verdict is Result.FAILED:
             return report
         return replace(report, category=None, retryable=None)  # These fields describe only a failure.
-
-
-def _without_released_units(record: EnvironmentRecord) -> EnvironmentRecord:
-    """Forget the released units of an environment that has been torn down completely.
-
-    `former_units` lists released units so that deploying an older commit can restore their receipts. After a complete
-    teardown, they must run again instead. It also lists the units that moved to another environment, and those stay.
-    """
-    moved = tuple(former for former in record.former_units if former.moved_to)
-    return replace(record, former_units=moved)
 
 
 def _ok_if_held(unit: UnitReport) -> UnitReport:

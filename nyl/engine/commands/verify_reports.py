@@ -39,7 +39,7 @@ class DriftedUnit(Struct, frozen=True):
     policy: ApprovalPolicy | None = None
     """The `approval` setting that applies to the unit, or None if it has none."""
     repaired: bool = False
-    """Whether a person changed its resources with `nyl exec`. It then runs once approved, whatever `driftRepair` is."""
+    """Whether a person tried to repair it with `nyl exec`. It then runs once approved, whatever `driftRepair` is."""
     has_plan: bool = False
     """Whether its driver reports a change digest, with which a person can approve the plan."""
 
@@ -151,14 +151,14 @@ def _drift_fix(drifted: DriftedUnit) -> str:
     if drifted.document.lifecycle is LifecycleState.HELD:
         resume = command("resume", environment, unit=unit)
         return Sentence(_KEEP_CHANGE, " first; run ", resume, " to allow the repair")
-    # Describe which options, such as --approve, a reconcile needs to repair the unit. `execution_step` words that.
-    required_options = GrantedOptions(
+    # The options, such as --approve, that a person must grant before a reconcile repairs the unit.
+    options_to_grant = GrantedOptions(
         approval=drifted.needs_approval,
         reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,
         has_plan=drifted.has_plan,
         inputs=drifted.document.execution_key,
     )
-    repair_step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=required_options))
+    repair_step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=options_to_grant))
     verify = Phrase(Sentence(command("verify", environment)), in_workflow="the drift check")
     or_discard = Sentence("; to discard the change, revert it manually and run ", verify, " again, or ", repair_step)
     # With manual repair, no reconcile overwrites the change unasked, so it needs no hold. A hold would also stop the

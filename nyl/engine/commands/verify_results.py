@@ -31,6 +31,7 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import Failed, Verified, VerifyOutcome
 
 _COUNTED_IN_HEADLINE = (Finding.DRIFTED, Finding.ERROR)
+# A `phrased` string has its first wording in JSON and in the state, and `for_people` in terminals and comments.
 NOT_DEPLOYED = phrased("it has no receipt", for_people="it is not deployed yet")
 _DEPLOYED_LIFECYCLES = (LifecycleState.ACTIVE, LifecycleState.HELD)
 INCONCLUSIVE_FINDINGS = (Finding.UNVERIFIED, Finding.ERROR)
@@ -52,7 +53,7 @@ class ReceiptVerification(Struct, frozen=True):
     It is empty unless the unit declares attestations.
     """
     is_withheld: bool = False
-    """Whether the verification failed for lack of credentials that CI withholds from this job."""
+    """Whether the verification failed because CI withholds secrets from this job, such as a GitHub environment's."""
 
     @property
     def unit(self) -> str:
@@ -207,20 +208,21 @@ def changed_attestations(
     verifications: Sequence[ReceiptVerification], snapshot: StateSnapshot
 ) -> dict[str, Attestations]:
     """Return the attestations of the units that reported a new result or revoked a pass."""
-    changed = {}
-    for verification in verifications:
-        verified_receipt = Subject(
-            verification.document.unit.uid, verification.receipt.execution_key, verification.receipt.run
-        )
-        reported = driver_results(verification.attestations, verification.at)
-        # This is None unless the stored attestations describe the verified receipt.
-        stored = document_for(snapshot.attestations.get(verification.unit), verified_receipt)
-        after_revocations = _without_passes(stored, verification.revoked) if stored else None
-        with_new_results = merge_results(after_revocations, verified_receipt, reported)  # None if no result is new
-        updated = with_new_results or after_revocations
-        if updated is not None and updated != stored:
-            changed[verification.unit] = updated
-    return changed
+    documents = {each.unit: _new_attestations(each, snapshot) for each in verifications}
+    return {unit: document for unit, document in documents.items() if document is not None}
+
+
+def _new_attestations(verification: ReceiptVerification, snapshot: StateSnapshot) -> Attestations | None:
+    """Return a unit's attestations with the verification's results, or None if they are unchanged."""
+    receipt = verification.receipt
+    verified_receipt = Subject(verification.document.unit.uid, receipt.execution_key, receipt.run)
+    reported = driver_results(verification.attestations, verification.at)
+    stored = document_for(snapshot.attestations.get(verification.unit), verified_receipt)
+    if stored is None:  # no stored attestations describe this receipt
+        return merge_results(None, verified_receipt, reported)
+    remaining = _without_passes(stored, verification.revoked)
+    updated = merge_results(remaining, verified_receipt, reported) or remaining
+    return None if updated == stored else updated
 
 
 def verify_headline(environment: str, units: Sequence[UnitReport]) -> str:

@@ -7,8 +7,8 @@ who started the job. `find_approvers` therefore passes two *lookups* to `Approve
    `{"by": ["<user>"], "source": "production gate", "url": "https://ci.example/run/1"}`. If it fails, no unit runs.
 2. The CI system's own lookup, which the caller supplies.
 
-`choice` has the options that name the approvers instead, such as --approved-by. Outside CI, the default is the Git
-`user`. See docs/guide/approvals.md.
+An option such as --approved-by specifies the approvers instead. Outside CI, the default is the Git user.
+See docs/guide/approvals.md.
 """
 
 import json
@@ -38,10 +38,8 @@ _LOOKUP_FIELDS = ("by", "source", "url")
 _MAX_OUTPUT_BYTES = 64 * 1024
 _MAX_FIELD_LENGTH = 1000
 
-_RunProgram = Callable[[Sequence[str], float], bytes]
-"""Runs argv with a timeout in seconds, and returns its stdout."""
-Programs = Callable[[Mapping[str, str]], _RunProgram]
-"""Returns a `_RunProgram` that adds the given environment variables."""
+Programs = Callable[[Mapping[str, str]], Callable[[Sequence[str], float], bytes]]
+"""`programs(variables)(argv, seconds)` runs a program with more environment variables, and returns its stdout."""
 
 
 def find_approvers(
@@ -51,8 +49,9 @@ def find_approvers(
     approvals: Mapping[str, Approvals],
     lookup: ApproverLookup | None,
 ) -> dict[str, Approver]:
-    """Return the approver of each environment that has approvals. `lookup` is the CI system's lookup.
+    """Return the approver of each environment that has approvals.
 
+    `choice` has the options such as --approved-by, and `lookup` is the CI system's lookup.
     Call this before acquiring any lease: lookups can be slow, and NYL-APPROVAL-INVALID stops the whole invocation.
     """
     sources = _approver_sources(workspace, user, choice, lookup)
@@ -82,13 +81,13 @@ def _approver_sources(
     argv = workspace.config.approval.lookup
     lookups: list[ApproverLookup] = []
     if argv:
-        lookups.append(ProjectLookup(argv, partial(_program_runner, workspace)))
+        lookups.append(ProjectLookup(argv, partial(_project_programs, workspace)))
     if ci_lookup is not None:
         lookups.append(ci_lookup)
     return ApproverSources(user, ci_run(workspace.environ), choice.by, choice.source, tuple(lookups))
 
 
-def _program_runner(workspace: Workspace, variables: Mapping[str, str]) -> _RunProgram:
+def _project_programs(workspace: Workspace, variables: Mapping[str, str]) -> Callable[[Sequence[str], float], bytes]:
     from nyl.units.commands.project_programs import ProjectPrograms
 
     environ = {**workspace.environ, **variables}
@@ -140,8 +139,7 @@ class ProjectLookup(Struct, frozen=True):
             "NYL_APPROVAL_DIGESTS": json.dumps(dict(question.digests)),
         }
         try:
-            run_program = self.programs(variables)
-            printed = run_program(self.argv, self.seconds)
+            printed = self.programs(variables)(self.argv, self.seconds)
             return replace(approver_of(printed), command=self.argv)
         except TimeoutError:
             raise self._invalid(question, f"it timed out after {self.seconds:g} s") from None

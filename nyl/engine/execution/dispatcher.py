@@ -72,7 +72,10 @@ class Dispatcher:
         self.unsuccessful: list[str] = []
         """The units that failed, are uncertain or await approval, including those that `ended` has not returned yet."""
         self.succeeded: dict[str, Ended] = {}
-        """The successes that `ended` has not returned yet. They are saved locally while a push is retried."""
+        """The successes that `ended` has not returned yet. Slot threads add entries.
+
+        While the scheduler retries a push, it pops entries to save them locally. `ended` still returns those results.
+        """
 
     def __enter__(self) -> "Dispatcher":
         return self
@@ -91,11 +94,11 @@ class Dispatcher:
         self._pending_futures[started.unit.name] = self._pool.submit(self._run_unit, started)
 
     def evaluate(self, name: str, evaluation: Callable[[], None], timeout: timedelta) -> None:
-        """Run a unit's evaluation in a free slot. `timeout` is not enforced, but `due` includes it."""
+        """Run a unit's evaluation in a free slot. `timeout` is not enforced, but `latest_end` includes it."""
         self._timeouts[name] = timeout
         self._pending_futures[name] = self._pool.submit(self._evaluate, name, evaluation)
 
-    def due(self, starting: Collection[timedelta]) -> Instant | None:
+    def latest_end(self, starting: Collection[timedelta]) -> Instant | None:
         """Return the time by which all work will have finished or timed out, or None if there is no work.
 
         `starting` has the timeouts of the units that are about to be submitted.

@@ -276,7 +276,7 @@ class Scheduler:
         timeouts = [started.unit.rendered.timeout for started in starting.values()]
         timeouts += [self._resolution_timeout] * len(to_evaluate)
         # With no unit running, the lease must still cover deciding on units, preparing teardowns and the final commit.
-        latest_end = wave.dispatcher.due(timeouts) or resolution_deadline
+        latest_end = wave.dispatcher.latest_end(timeouts) or resolution_deadline
         return self._push_records(starting, latest_end + self._grace, wave)
 
     def _start_unless_prevented(self, name: str, started: Started, wave: _Wave) -> None:

@@ -178,7 +178,7 @@ class _Removal(TeardownRun):
         return self._lifecycle.facts
 
     def _conclude(self) -> TeardownConclusion:
-        return replace(super()._conclude(), repeated=self._continuation)
+        return replace(super()._conclude(), rerun_command=self._continuation)
 
     def _teardowns(self) -> Iterator[Agenda]:
         """Request every unit's deletion, and yield the teardowns. Once they have run, collect the refusals."""

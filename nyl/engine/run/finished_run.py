@@ -166,7 +166,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
         return consumed_refs(self.ledger, self.facts.run)
 
     @property
-    def declared_kinds(self) -> Mapping[str, Kind]:
+    def unit_kinds(self) -> Mapping[str, Kind]:
         """The declared kind of each unit."""
         return self.prepared.kinds
 

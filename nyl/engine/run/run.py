@@ -56,8 +56,8 @@ class RunConclusion(Protocol):
         """The refs of dead runs to delete."""
 
     @property
-    def declared_kinds(self) -> Mapping[str, Kind]:
-        """The kinds of the declared units, if the run rendered them."""
+    def unit_kinds(self) -> Mapping[str, Kind]:
+        """Each unit's kind, for recording the holds that arrive during the transition."""
 
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Return the transition to write, which is empty if the state is unchanged."""
@@ -243,7 +243,7 @@ class Run(ABC):
             transition = _with_policy_results(conclusion.transition(runner, clock.now()), executor)
             landed = self._write(session, transition)
             run = RunDescription(facts.operation, self._name, facts.run, facts.source_commit, runner, clock.now())
-            released = _release_lease(session, run, clock, conclusion.consumption, conclusion.declared_kinds)
+            released = _release_lease(session, run, clock, conclusion.consumption, conclusion.unit_kinds)
         except NylError as error:
             # Raising the error would drop the report of the units that ran.
             return self._finish_without_transition(session, conclusion, error)

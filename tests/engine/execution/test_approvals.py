@@ -131,7 +131,7 @@ def test_a_ready_unit_is_approved_with_everything_if_its_plan_may_need_it(fields
 
 
 @table(
-    "status, copied, follow_ons, consent",
+    "status, copied, waiting_in_plan, consent",
     {
         "planned to follow": (
             DecisionStatus.BLOCKED,
@@ -144,8 +144,10 @@ def test_a_ready_unit_is_approved_with_everything_if_its_plan_may_need_it(fields
         "no longer blocked": (WAITS, {"db"}, {"db"}, Consent(KEY, by_person=False)),
     },
 )
-def test_only_a_reviewed_plan_approves_a_blocked_unit(status, copied, follow_ons, consent):
-    bound = bind_approvals(replace(DB, copied=frozenset(copied)), replace(among(status), follow_ons=follow_ons))
+def test_only_a_reviewed_plan_approves_a_blocked_unit(status, copied, waiting_in_plan, consent):
+    bound = bind_approvals(
+        replace(DB, copied=frozenset(copied)), replace(among(status), waiting_in_plan=waiting_in_plan)
+    )
     assert bound.executions.get("db") == consent
 
 
