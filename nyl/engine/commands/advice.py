@@ -11,8 +11,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, PromotionStatus, Report
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.positions import deployed_version
-from nyl.engine.rules.cautions import DeployedVersion
-from nyl.engine.rules.pause_messages import deploys_source, source_deployments
+from nyl.engine.rules.cautions import DeployedVersion, deploys_source, source_deployments
 
 
 class SafeAdvice(Struct):

@@ -23,8 +23,8 @@ from nyl.core.text import counted
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.local_runs import chosen_commits, leaves_chosen_commit
-from nyl.engine.rules.next_steps import retry_command
 from nyl.engine.rules.pause_messages import source_step
+from nyl.engine.rules.recovery_steps import retry_command
 from nyl.git.history import is_ancestor
 from nyl.git.project_remote import remote_name
 from nyl.project.resources import EnvironmentSource

@@ -10,9 +10,10 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import CommandLine, Phrase, Sentence, map_commands
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, UnitState
+from nyl.engine.rules.cautions import deferred
 from nyl.engine.rules.conditions import with_rollback_fix
 from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix
-from nyl.engine.rules.pause_messages import deferred, pause_warning, resume_step
+from nyl.engine.rules.pause_messages import pause_warning, resume_step
 from nyl.engine.run.survey import Survey
 from nyl.project.units import is_forward_only
 from nyl.state.model.documents import Pause, SourceOverride

@@ -27,7 +27,7 @@ from nyl.engine.model.results import Explanation, Result
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.decision import Decision
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.permissions import LimitExceeded, digest_mismatch_reason
+from nyl.engine.rules.plan_stops import LimitExceeded, digest_mismatch_reason
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit
 from nyl.units.outcomes import (

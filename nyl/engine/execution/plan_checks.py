@@ -19,7 +19,8 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.stops import Stop
 from nyl.engine.rules.ceilings import differing_attributes
-from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change, with_new_digest
+from nyl.engine.rules.permissions import Permission
+from nyl.engine.rules.plan_stops import LimitExceeded, check_change, with_new_digest
 from nyl.engine.rules.reviewed_plan import AllowedChange, as_permission
 from nyl.engine.rules.volumes import removal_warnings
 from nyl.units.context import UnitContext, reset_checkout

@@ -21,7 +21,7 @@ from nyl.core.text import enumerated
 from nyl.engine.model.unit_graph import reachable
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun, recovery_policy
-from nyl.engine.rules.next_steps import import_step, with_rejected_state
+from nyl.engine.rules.recovery_steps import import_step, with_rejected_state
 from nyl.engine.rules.rotations import OldSecret, Response
 from nyl.state.model.documents import Condition
 from nyl.units.driver import RecoveryPolicy

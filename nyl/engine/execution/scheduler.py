@@ -32,7 +32,7 @@ from nyl.engine.execution.dispatcher import Dispatcher, Evaluated, ResultBatchin
 from nyl.engine.execution.records import RunFacts, approvals_of
 from nyl.engine.model.events import Listener, WaveStarted
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.permissions import LimitExceeded
+from nyl.engine.rules.plan_stops import LimitExceeded
 from nyl.state.leasing.session import Session
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit, ObservedUnit

@@ -17,7 +17,7 @@ from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.conditions import condition_warning, with_abandon_teardown_fix
 from nyl.engine.rules.drift import drift_warnings
-from nyl.engine.rules.next_steps import retry_command, unchanged_command
+from nyl.engine.rules.recovery_steps import retry_command, unchanged_command
 from nyl.project.resources import EnvironmentSource
 
 

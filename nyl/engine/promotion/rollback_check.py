@@ -19,7 +19,8 @@ from nyl.engine.promotion.target_check import commit_to_deploy, open_target, wit
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.next_steps import REVIEW_SCRIPTS, retry_command
+from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
+from nyl.engine.rules.recovery_steps import retry_command
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.project.resources import Environment
 from nyl.state.model.documents import ConditionState, Work

@@ -16,11 +16,11 @@ from nyl.core.canonical import canonical_json
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.pointers import field_path, join
-from nyl.core.sentences import Phrase, Sentence
+from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.rules.lifecycle import Kind
-from nyl.engine.rules.next_steps import invalid_tip_step, newer_commit_step
+from nyl.engine.rules.next_steps import newer_commit_step
 
 _ABSENT = object()
 
@@ -187,3 +187,10 @@ def _is_same(value: object, other: object) -> bool:
     if value is _ABSENT or other is _ABSENT:
         return value is other
     return canonical_json(value) == canonical_json(other)  # as in execution keys, 1 equals 1.0 but not true
+
+
+def invalid_tip_step(environment: str) -> str:
+    """Return the fix for work that waits because the newer commit is invalid, so that its own run fails."""
+    reconcile = command("reconcile", environment)
+    on_terminal = Sentence("run `git pull`, push a commit that corrects the error, then run ", reconcile)
+    return Sentence(Phrase(on_terminal, in_workflow="push a commit that corrects the error in the newer commit"))

@@ -7,7 +7,7 @@ Suppose that `db` has `approval: manual`, and a person passes `--approve prod/db
 3. Before `db` starts, `missing_approval` checks that the `Consent` still applies. If not, it returns a `Stop`, which
    is the reason that a unit does not proceed.
 
-The digest is compared later, when the unit's plan exists; see `permissions.py` and docs/guide/approvals.md.
+The digest is compared later, when the unit's plan exists; see `plan_stops.py` and docs/guide/approvals.md.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,7 +20,8 @@ from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Clauses, phrased
 from nyl.engine.model.selectors import unit_option
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
-from nyl.engine.rules.permissions import Consent, plan_differs
+from nyl.engine.rules.permissions import Consent
+from nyl.engine.rules.plan_stops import plan_differs
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 
 COPIED_DIGESTS = "NYL_COPIED_DIGESTS"

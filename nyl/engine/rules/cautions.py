@@ -9,13 +9,17 @@ from collections.abc import Callable, Mapping, Sequence
 
 from msgspec import Struct
 
-from nyl.core.sentences import CommandLine, Phrase, Sentence, map_commands, parts_of
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.sentences import CommandLine, Phrase, Sentence, commands_of, map_commands, parts_of
+from nyl.core.structs import replace
 from nyl.engine.rules.kept_versions import keeping_step
-from nyl.engine.rules.pause_messages import deploys_source, source_deployments, source_step
+from nyl.engine.rules.pause_messages import source_step
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit, SourceOverride
 from nyl.state.model.promotions import PromotionRecord
 
+AFTER_PAUSE = "the environment was rolled back, so leave this until you deploy a fix or a revert"
+"""Replaces a fix that would deploy the broken version again; see `deferred`."""
 _PLAIN_RECONCILE = Phrase("a plain reconcile", in_workflow="an ordinary deployment")
 """Every caution has this part."""
 
@@ -88,3 +92,18 @@ class DeployedVersion(Struct, frozen=True):
 def lacks_caution(fix: str, environment: str) -> bool:
     """Return whether a fix advises a plain reconcile, and has no caution."""
     return bool(source_deployments(fix, environment)) and _PLAIN_RECONCILE not in parts_of(fix)
+
+
+def deferred(problem: Diagnostic, environment: str) -> Diagnostic:
+    """Replace a diagnostic's fix with `AFTER_PAUSE` if it advises a reconcile that would undo the rollback."""
+    return replace(problem, fix=AFTER_PAUSE) if source_deployments(problem.fix, environment) else problem
+
+
+def source_deployments(fix: str, environment: str) -> list[CommandLine]:
+    """Return the commands in a fix that deploy an environment's source."""
+    return [line for line in commands_of(fix) if deploys_source(line, environment)]
+
+
+def deploys_source(line: CommandLine, environment: str) -> bool:
+    """Return whether a command is a plain reconcile of an environment: one without --source."""
+    return line.name == "reconcile" and environment in line.environments and not line.has("source")

@@ -25,7 +25,7 @@ from nyl.engine.rules.dead_run_entries import reconciled_commits, sort_runs
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, held_without_incarnation
 from nyl.engine.rules.import_decisions import runs_needed
 from nyl.engine.rules.lifecycle import after_removal
-from nyl.engine.rules.permissions import LimitExceeded
+from nyl.engine.rules.plan_stops import LimitExceeded
 from nyl.engine.rules.takeover import Takeover
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.attestations import Attestation

@@ -8,8 +8,7 @@ A `Phrase` is a part of a message, with optional wordings `for_people` (outside 
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import CommandLine, Phrase, Sentence, command, commands_of
-from nyl.core.structs import replace
+from nyl.core.sentences import Phrase, Sentence, command
 from nyl.engine.rules.repeat_commands import rollback_range
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import Pause
@@ -22,8 +21,6 @@ APPROVE_JOB = Phrase("approve it as that job's summary explains")
 """How to continue a stopped job. Its report rewords this if the repository has no workflow for approvals."""
 RERUN_JOBS = Phrase("choose `Re-run all jobs`")
 """How to plan again in a workflow. The report of a rollback rewords this, because a rollback must be started again."""
-AFTER_PAUSE = "the environment was rolled back, so leave this until you deploy a fix or a revert"
-"""Replaces a fix that would deploy the broken version again; see `deferred`."""
 _APPROVAL_RESUMES = Phrase(
     "", in_workflow="Approving this deployment ends the rollback, so approve it only if it includes a fix or a revert. "
 )
@@ -124,21 +121,6 @@ def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
     # Reports look for reconcile commands in a `Sentence`, and add the caution that they would undo the rollback. This
     # reconcile follows the fix or revert and needs no caution, so the f-string hides it by turning it into plain text.
     return Sentence(step, Phrase(f", then run {reconcile}", in_workflow=approval))
-
-
-def deferred(problem: Diagnostic, environment: str) -> Diagnostic:
-    """Replace a diagnostic's fix with `AFTER_PAUSE` if it advises a reconcile that would undo the rollback."""
-    return replace(problem, fix=AFTER_PAUSE) if source_deployments(problem.fix, environment) else problem
-
-
-def source_deployments(fix: str, environment: str) -> list[CommandLine]:
-    """Return the commands in a fix that deploy an environment's source."""
-    return [line for line in commands_of(fix) if deploys_source(line, environment)]
-
-
-def deploys_source(line: CommandLine, environment: str) -> bool:
-    """Return whether a command is a plain reconcile of an environment: one without --source."""
-    return line.name == "reconcile" and environment in line.environments and not line.has("source")
 
 
 def _describe_rollback(environment: str, pause: Pause) -> str:

@@ -16,7 +16,7 @@ from nyl.engine.rules.confirmations import (
     may_be_torn_down,
     without_waiting_warnings,
 )
-from nyl.engine.rules.permissions import check_change
+from nyl.engine.rules.plan_stops import check_change
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.project.resources import Enforcement
 from nyl.state.model.documents import Pause

@@ -8,7 +8,8 @@ from nyl.engine.model.results import Action
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.ceilings import Ceiling
 from nyl.engine.rules.next_steps import varying_plan_advice
-from nyl.engine.rules.permissions import Consent, Permission, check_change, outline_digest
+from nyl.engine.rules.permissions import Consent, Permission, outline_digest
+from nyl.engine.rules.plan_stops import check_change
 from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedUnit, _Preview, by_outline
 from nyl.project.resources import Enforcement
 from nyl.project.units import UnitAddress

@@ -11,7 +11,8 @@ from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, LeavingEffect
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.ceilings import Ceiling
-from nyl.engine.rules.permissions import Consent, LimitExceeded, Permission, allowed_change, check_change
+from nyl.engine.rules.permissions import Consent, Permission, allowed_change
+from nyl.engine.rules.plan_stops import LimitExceeded, check_change
 from nyl.engine.rules.reviewed_plan import (
     ReviewDecision,
     ReviewedUnit,

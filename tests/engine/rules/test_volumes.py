@@ -9,7 +9,8 @@ from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.rules.next_steps import execution_step
-from nyl.engine.rules.permissions import Consent, Permission, check_change
+from nyl.engine.rules.permissions import Consent, Permission
+from nyl.engine.rules.plan_stops import check_change
 from nyl.engine.rules.volumes import (
     VolumeGuard,
     deploys_promoted_rollback,

@@ -4,7 +4,8 @@ import pytest
 
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.ceilings import Ceiling
-from nyl.engine.rules.permissions import Permission, check_change
+from nyl.engine.rules.permissions import Permission
+from nyl.engine.rules.plan_stops import check_change
 from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
 from nyl.units.terraform.replacements import keeps_resources, routine_types, with_routine
