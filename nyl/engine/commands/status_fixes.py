@@ -10,7 +10,7 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import CommandLine, Phrase, Sentence, map_commands
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, UnitState
-from nyl.engine.rules.cautions import deferred
+from nyl.engine.rules.cautions import without_reconcile_advice
 from nyl.engine.rules.conditions import with_rollback_fix
 from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix
 from nyl.engine.rules.pause_messages import pause_warning, resume_step
@@ -47,7 +47,7 @@ def _with_pause(survey: Survey, report: EnvironmentReport, override: SourceOverr
     for problem in report.diagnostics:
         if problem.unit in waiting_units or problem.code is Code.PLAN_UNITS_LEAVING:
             # These changes come from the source that was rolled back, so advise leaving them until the pause ends.
-            diagnostics.append(deferred(problem, name))
+            diagnostics.append(without_reconcile_advice(problem, name))
         else:
             adjusted = keeping_version(problem, survey.prepared.environment, override, survey.snapshot.desired)
             diagnostics.append(_with_fix_for_started_rollback(survey, adjusted, report.started_rollback))

@@ -21,7 +21,7 @@ from nyl.core.text import enumerated
 from nyl.engine.model.unit_graph import reachable
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun, recovery_policy
-from nyl.engine.rules.recovery_steps import import_step, with_rejected_state
+from nyl.engine.rules.recovery_steps import import_step, units_with_rejected_state
 from nyl.engine.rules.rotations import OldSecret, Response
 from nyl.state.model.documents import Condition
 from nyl.units.driver import RecoveryPolicy
@@ -93,7 +93,7 @@ class PendingRotation(Struct, frozen=True):
     def _with_earlier_steps(self, fix: Sentence, failures: Mapping[str, Condition]) -> Sentence:
         """Prepend the steps that must come first. The last one added is read first: resume, merge, import, commands."""
         # If the backend rejected a failed unit's Terraform state, its new resources need a `terraform import`.
-        if rejected := with_rejected_state(failures):
+        if rejected := units_with_rejected_state(failures):
             fix = Sentence(f"first {import_step(rejected)}; then ", fix)
         if self.redeploys and self.unmerged:
             fix = Sentence("merge the new value into the default branch first; to deploy it without that, ", fix)

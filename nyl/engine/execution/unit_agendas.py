@@ -33,7 +33,7 @@ from nyl.engine.rules.attempts import start_record, with_teardown_copy, without_
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.permissions import Permission, allowed_change
+from nyl.engine.rules.permissions import Permission, with_approval
 from nyl.engine.rules.readers import read_producers, with_state_changes
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit, Receipt, Work
@@ -133,7 +133,7 @@ class Executions(Struct, frozen=True):
             document = with_teardown_copy(document, observed)
         decision = resolution.decision
         # Combine the unit's approval, if any, with the run's `limit`, such as the reviewed changes of --plan.
-        permission = allowed_change(approval=decision.approval, limit=decision.limit)
+        permission = with_approval(approval=decision.approval, limit=decision.limit)
         reverts_manual_changes = decision.restores  # after drift or with --reapply; drivers see both as `drifted`
         last_results = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=reverts_manual_changes)
         changed = changes_of(unit, resolution, self.ledger)

@@ -36,7 +36,7 @@ from nyl.engine.removal.teardown_results import TeardownRecord, remaining_resour
 from nyl.engine.rules.conditions import hold_stop
 from nyl.engine.rules.decision import is_uncertain
 from nyl.engine.rules.declarations import RecordedKinds, spared_since
-from nyl.engine.rules.holds import HeldDeclaration, held_detail, with_pending
+from nyl.engine.rules.holds import HeldDeclaration, describe_held_unit, with_pending
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_requested_or_started, is_tombstone
 from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus
@@ -335,11 +335,11 @@ class Deletions(Struct, frozen=True, dict=True):
     def detail_of(self, name: str) -> str:
         """Return the reason for a unit's teardown decision."""
         if self._decision(name).status is TeardownStatus.HELD:
-            return held_detail(self._held_document(name), self.observed_of(name)) or HELD_DETAIL
+            return describe_held_unit(self._held_document(name), self.observed_of(name)) or HELD_DETAIL
         return self._decision(name).reason
 
     def _held_document(self, name: str) -> DesiredUnit | None:
-        """Return a held unit's document, from which `held_detail` explains what happens when the hold is lifted."""
+        """Return a held unit's document, from which `describe_held_unit` explains what follows the hold."""
         document = self.ledger.desired_of(name)
         declared_kind = self.settlement.owned.get(name)
         if document is None or declared_kind == (document.unit.api_version, document.unit.kind):

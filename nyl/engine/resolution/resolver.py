@@ -67,7 +67,7 @@ from nyl.engine.rules.decision import (
 )
 from nyl.engine.rules.dependency_runs import with_dependency_runs, with_followed_runs
 from nyl.engine.rules.drift import drift_of
-from nyl.engine.rules.equivalent_keys import as_last_executed, key_for_receipt
+from nyl.engine.rules.equivalent_keys import key_for_receipt, without_upgrade_reruns
 from nyl.engine.rules.exec_repairs import repair_of
 from nyl.engine.rules.execution_key import with_dependency_keys
 from nyl.engine.rules.forward_only import decide_kept, forward_only_commit, lost_history_reason, lost_history_warning
@@ -337,10 +337,10 @@ class Resolver:
         receipt = observed.receipt if observed else None
 
         # Earlier nyl releases left the derived producers out of the key. So that an upgrade alone does not run the
-        # unit, `as_last_executed` also leaves them out, until one of them runs again.
+        # unit, `without_upgrade_reruns` also leaves them out, until one of them runs again.
         derived = (address.seen_from(environment) for address in unit.rendered.derived)
         derived_receipts = [receipts[address] for address in derived if address in receipts and address not in running]
-        spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, derived_receipts)
+        spec = without_upgrade_reruns(unit.driver, spec, inputs, recorded, observed, derived_receipts)
 
         # A dependency with `rerun: true` can run again with the same key, as for a drift repair. `_decide` detects that
         # by comparing the dependency's run ID, which is not part of the key, with the ID in this unit's receipt.

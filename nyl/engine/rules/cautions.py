@@ -19,7 +19,7 @@ from nyl.state.model.documents import DesiredUnit, SourceOverride
 from nyl.state.model.promotions import PromotionRecord
 
 AFTER_PAUSE = "the environment was rolled back, so leave this until you deploy a fix or a revert"
-"""Replaces a fix that would deploy the broken version again; see `deferred`."""
+"""Replaces a fix that would deploy the broken version again."""
 _PLAIN_RECONCILE = Phrase("a plain reconcile", in_workflow="an ordinary deployment")
 """Every caution has this part."""
 
@@ -94,7 +94,7 @@ def lacks_caution(fix: str, environment: str) -> bool:
     return bool(source_deployments(fix, environment)) and _PLAIN_RECONCILE not in parts_of(fix)
 
 
-def deferred(problem: Diagnostic, environment: str) -> Diagnostic:
+def without_reconcile_advice(problem: Diagnostic, environment: str) -> Diagnostic:
     """Replace a diagnostic's fix with `AFTER_PAUSE` if it advises a reconcile that would undo the rollback."""
     return replace(problem, fix=AFTER_PAUSE) if source_deployments(problem.fix, environment) else problem
 

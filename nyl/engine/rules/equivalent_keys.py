@@ -1,12 +1,11 @@
 """Keep a receipt current if an upgrade of nyl or a `sensitive` mark is all that has changed the execution key.
 
-Suppose that a one-time script has leaked an output, and a person marks it `sensitive: true`. That changes the key, but
-must not run the script again. These functions compute the key as it was before such a change:
+Suppose that the Terraform unit `db` in `prod` has `dev.tfvars` in its directory, and never reads it. nyl marks such a
+file as `unused`, and leaves it out of the key. An earlier version hashed it too, so the receipt that it wrote has
+another key. The upgrade alone must not run `db` again, so `key_for_receipt` returns the receipt's key.
 
-    Change                                               Function
-    an output was marked as sensitive                    key_for_receipt, then without_sensitive_values
-    nyl no longer hashes files that a unit never reads   key_for_receipt, through differs_only_in_unused_files
-    nyl derives a `rerun: true` dependency               as_last_executed
+Likewise, a one-time script must not run again because a person marks a leaked output `sensitive: true`. It keeps its
+receipt, without that value. Throughout, `recorded` is the unit's desired document in nyl's state.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -30,40 +29,35 @@ def key_for_receipt(
     receipt: Receipt | None,
     recorded: DesiredUnit | None = None,
 ) -> str:
-    """Return the execution key, or the receipt's key if only unused files or `sensitive` marks differ.
-
-    `recorded` is the unit's desired document in nyl's state. Existing keys include the `sensitive` marks, so the hash
-    cannot leave them out. Instead, this removes marks from the spec until its key matches the receipt's. It skips that
-    search for a unit that is safe to repeat (`CONVERGE`), which just runs again.
-    """
+    """Return the execution key, or the receipt's key if only unused files or `sensitive` marks differ."""
     key = execution_key(driver, spec, inputs)
     if receipt is None or receipt.execution_key == key:
         return key
-    if differs_only_in_unused_files(driver, spec, inputs, receipt, recorded):
-        return receipt.execution_key
-    if not _sensitive_outputs(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
-        return key
-    for outputs in _outputs_before_marks(spec):
-        if execution_key(driver, {**spec, "outputs": outputs}, inputs) == receipt.execution_key:
-            return receipt.execution_key
-    return key
+    is_equivalent = (
+        _matches_with_unused_files(driver, spec, inputs, receipt)
+        or _only_unused_files_changed(driver, spec, inputs, receipt, recorded)
+        or _only_marks_changed(driver, spec, inputs, receipt)
+    )
+    return receipt.execution_key if is_equivalent else key
 
 
-def differs_only_in_unused_files(
+def _matches_with_unused_files(driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt) -> bool:
+    """Check by hashing all files, as the earlier version did. This matches unless `dev.tfvars` was edited since."""
+    if not any(file.unused for file in inputs.files):
+        return False
+    return receipt.execution_key == key_with_unused_files(driver, spec, inputs, was_hashed=lambda _path: True)
+
+
+def _only_unused_files_changed(
     driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt, recorded: DesiredUnit | None
 ) -> bool:
-    """Return whether a receipt matches these inputs, except that an earlier nyl version hashed unused files too."""
-    # If the unused files have not changed since, the old computation reproduces the receipt's key.
-    unused = {(file.source, file.path) for file in inputs.files if file.unused}
-    if unused and receipt.execution_key == key_with_unused_files(driver, spec, inputs, lambda _path: True):
-        return True
-
-    # Otherwise, use the old inputs in `recorded`, the desired document in nyl's state: hash them without the unused
-    # files, and compare that with the present key. They must have produced the receipt, and with the same driver.
+    """Check by hashing the recorded inputs without the unused files. This matches even if `dev.tfvars` was edited."""
+    # The recorded inputs must be those that produced the receipt, and with the same driver.
     if recorded is None or recorded.execution_key != receipt.execution_key:
         return False
     if receipt.behavior_version != driver.behavior_version or recorded.unit.kind != driver.kind:
         return False
+    unused = {(file.source, file.path) for file in inputs.files if file.unused}
     if not unused and not any(file.unused for file in recorded.inputs.files):
         return False  # No file is or was unused, so the keys differ for another reason.
     used_files = tuple(file for file in recorded.inputs.files if (file.source, file.path) not in unused)
@@ -71,43 +65,49 @@ def differs_only_in_unused_files(
     return recomputed_key == execution_key(driver, spec, inputs)
 
 
+def _only_marks_changed(driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt) -> bool:
+    """Check by removing `sensitive` marks from the spec. Existing keys include them, so the hash cannot omit them."""
+    # A unit that is safe to repeat (`CONVERGE`) just runs again.
+    if not _sensitive_outputs(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
+        return False
+    earlier_specs = ({**spec, "outputs": outputs} for outputs in _outputs_before_marks(spec))
+    return any(execution_key(driver, earlier, inputs) == receipt.execution_key for earlier in earlier_specs)
+
+
 def key_with_unused_files(
     driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, was_hashed: Callable[[str], bool]
 ) -> str:
     """Return the key of an earlier nyl version, which also hashed the unused files whose paths `was_hashed` accepts.
 
-    An approval that has this key stays valid.
+    The executor uses this too, so that an approval from before the upgrade stays valid.
     """
-    files = (replace(file, unused=file.unused and not was_hashed(file.path)) for file in inputs.files)
+    files = (replace(file, unused=False) if file.unused and was_hashed(file.path) else file for file in inputs.files)
     return execution_key(driver, spec, replace(inputs, files=tuple(files)))
 
 
-def as_last_executed(
+def without_upgrade_reruns(
     driver: Driver,
     resolved_spec: Mapping[str, Any],
     inputs: InputRecord,
     recorded: DesiredUnit | None,
     observed: ObservedUnit | None,
-    derived: Collection[Receipt],
+    producer_receipts: Collection[Receipt],
 ) -> Mapping[str, Any]:
     """Return the spec without the reruns that a nyl upgrade has added, if that reproduces the receipt's key.
 
     Suppose that the Terragrunt unit `app` has a `dependency` block for `db`. nyl derives a `dependsOn` entry with
     `rerun: true` from it. Earlier versions added no such entry, so they computed another key. `app` read the outputs
     anyway, so its receipt stays valid until `db` runs again. In any other case, the spec is returned unchanged.
-
-    `derived` has the receipts of the producers of such entries, here `db`. `recorded` and `observed` are the documents
-    of `app` in nyl's state.
     """
     receipt = observed.receipt if observed else None
-    deployed_document = last_success(recorded, observed) if recorded and derived else None
+    deployed_document = last_success(recorded, observed) if recorded and producer_receipts else None
     if deployed_document is None or receipt is None:
         return resolved_spec
-    # Each rerun entry has its producer's execution key. The upgrade added the entry if the last deployed spec lacked
-    # that key, although the producer had finished before the unit started.
-    known_rerun_keys = set(dependency_keys(deployed_document.resolved_spec).values())
-    already_read = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
-    keys_added_by_upgrade = {producer.execution_key for producer in already_read} - known_rerun_keys
+    # `producer_receipts` has that of `db`. If it finished before `app` last started, `app` has read its outputs.
+    already_read = [producer for producer in producer_receipts if producer.finished_at.ns <= receipt.started_at.ns]
+    # A rerun entry has its producer's execution key. If `app` was deployed without that of `db`, the entry is new.
+    deployed_rerun_keys = set(dependency_keys(deployed_document.resolved_spec).values())
+    keys_added_by_upgrade = {producer.execution_key for producer in already_read} - deployed_rerun_keys
     if not keys_added_by_upgrade:
         return resolved_spec
     earlier_spec = without_reruns(resolved_spec, keys_added_by_upgrade)

@@ -104,7 +104,7 @@ def rerun_dependencies(spec: Mapping[str, Any]) -> list[UnitAddress]:
 
 
 def without_reruns(resolved_spec: Mapping[str, Any], keys: Collection[str]) -> Mapping[str, Any]:
-    """Return the spec without `rerun: true` on the `dependsOn` entries that have one of these execution keys."""
+    """Remove `rerun: true` from the entries with these `keys`, to get the key of a nyl version that did not add it."""
     entries = list[Any]()
     for entry in resolved_spec.get("dependsOn", ()):
         if _reruns(entry) and entry["executionKey"] in keys:

@@ -1,8 +1,10 @@
 """Skip a unit with `forwardOnly: true`, such as a migration, in a rollback.
 
-Suppose that `migrate` ran at commit B, and the environment returns to A. `forward_only_commit` returns B, the commit
-that the unit must not go behind. The caller compares it with A, and `decide_kept` then keeps the unit's receipt. If
-the history of B is gone, the unit is blocked with `lost_history_reason`.
+Suppose that a branch has the commits A, B, C and D, and `migrate` ran at B. `forward_only_commit` returns B, the commit
+that the unit must not go behind. If the environment returns to A, the caller finds that A is older, and `decide_kept`
+keeps the unit's receipt. If the history of B is gone, the unit is blocked with `lost_history_reason`.
+
+`phrased` and `Phrase` take two wordings: the first for JSON and nyl's state, and the second for people.
 """
 
 from collections.abc import Mapping
@@ -27,9 +29,8 @@ def forward_only_commit(
     receipt = observed.receipt if observed else None
     if recorded is None or receipt is None:
         return None
-    # After a failed execution, `source_commit` is the commit that failed, and a rollback to a commit that is still
-    # newer than the receipt's must run the unit. `previous_commit` then has the receipt's commit. Only forward-only
-    # units store it, so the checks below are not needed.
+    # If `migrate` ran at B and then failed at D, a rollback to C must still run it. `source_commit` is then D, but
+    # `previous_commit` is B. Only a forward-only unit stores that field.
     if recorded.previous_commit and receipt.execution_key != recorded.execution_key:
         return recorded.previous_commit
     # The recorded declaration counts too, because a rollback may go to a commit from before the field was added.
@@ -44,18 +45,22 @@ def forward_only_commit(
 def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, drift: str | None) -> Decision:
     """Decide for a forward-only unit that a rollback leaves at `commit`. `drift` describes its drift, if any.
 
-    The unit counts as current even after a failed execution, whose effects are known, unlike an uncertain one's.
-    Consumers can therefore read its receipt. The failure stays recorded for its next execution.
+    `decision` is the one for an ordinary unit. After a failure at D, `migrate` still counts as current, so that its
+    consumers can read its receipt. The failure stays recorded for its next execution.
     """
-    if decision.inspecting or decision.status is DecisionStatus.UNCERTAIN:
+    # An uncertain unit's effects are unknown, so it cannot count as current. If it already waits for `nyl recover`, or
+    # its driver is about to inspect those effects, that decision stands.
+    if decision.status is DecisionStatus.UNCERTAIN or decision.inspecting:
         return decision
     reason = kept_reason(commit)
     if observed is not None and observed.condition is not None:
+        # An ordinary uncertain unit may run again by itself. This one must not run the older commit, so it waits too.
         if is_uncertain(observed):
             return uncertain_decision(observed.condition.reason)
         reason = Clauses(reason, f"a later execution failed: {observed.condition.reason}")
     if drift is not None:
-        return drifted_decision(Clauses(DRIFT, reason), GrantedOptions(reapply=True))
+        options_needed_to_run = GrantedOptions(reapply=True)
+        return drifted_decision(Clauses(DRIFT, reason), options_needed_to_run)
     return Decision(DecisionStatus.CURRENT, reason)
 
 

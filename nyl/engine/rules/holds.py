@@ -118,8 +118,8 @@ def with_pending(document: DesiredUnit, declared: HeldDeclaration) -> DesiredUni
     return document if pending == hold.pending else replace(document, hold=replace(hold, pending=pending))
 
 
-def held_detail(document: DesiredUnit | None, observed: ObservedUnit | None, obstacle: str = "") -> str:
-    """Describe a held unit's condition, pending teardown, pending change and repair, in that order.
+def describe_held_unit(document: DesiredUnit | None, observed: ObservedUnit | None, obstacle: str = "") -> str:
+    """Describe a held unit's condition, pending teardown, pending change and manual repair with `nyl exec`.
 
     An example is "a teardown is pending; a change is pending at <commit>". If the unit has none of the four, return
     `obstacle`, such as the reason that the unit cannot be resolved.

@@ -101,12 +101,14 @@ def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | No
     if condition is not None and condition.state is ConditionState.UNCERTAIN:
         return ImportDecision(ImportOutcome.UNCERTAIN)
     if condition is not None:
+        # New inputs replace only a retryable failure. Any other waits for `nyl recover`, whatever its inputs are.
         is_superseded = condition.retryable and key not in (None, condition.execution_key)
         return ImportDecision(ImportOutcome.FAILED, superseded=is_superseded)
     if receipt is None or key is None or key == receipt.execution_key:
         return ImportDecision(ImportOutcome.IMPORTED)
-    # A later --local run knew this receipt, tried the current inputs, and failed before its first effect. The receipt
-    # therefore still describes the resources, and the unit may run again.
+    # Suppose that one --local run deployed `app`, and a second tried the current inputs but failed before any effect.
+    # The entry is then that of the first run, with the second one's key in `attempted_keys`. Its receipt still
+    # describes the resources, and the unit may run again.
     if key in entry.attempted_keys:
         return ImportDecision(ImportOutcome.IMPORTED)
     # The receipt is for earlier inputs. It can be discarded only if the execution changed nothing.

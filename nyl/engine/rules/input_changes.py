@@ -36,17 +36,19 @@ def changed_inputs(
 
     Returns None if there is nothing to compare, as when a failed execution has replaced that document.
 
-    Without `promoted`, `spec` must be resolved. For a unit that still waits for its producers, pass the unresolved spec
-    and its `promoted` values by JSON pointer, or `{}`. The producers' values and the fingerprint are then not compared.
+    If the unit still waits for a producer, its `spec` is unresolved. The caller then passes its `promoted` values
+    by JSON pointer, even if there are none. The producers' outputs and the fingerprint are not compared in that case.
     """
     if spec is None or inputs is None or recorded is None or receipt is None:
         return None
     if receipt.execution_key != recorded.execution_key:
         return None
-    if promoted is None:  # `spec` is resolved
+    if promoted is None:
+        # Both specs are resolved, so they have all their values.
         old_spec, new_spec = recorded.resolved_spec, spec
         other = _differences_outside_spec(driver, spec, inputs, recorded, receipt)
     else:
+        # Compare the unresolved specs, with only the promoted values filled in.
         previously_promoted = dict(_values_at(recorded.resolved_spec, promoted))
         old_spec, new_spec = substitute(recorded.spec, previously_promoted), substitute(spec, promoted)
         other = list(_variable_differences(recorded.inputs, inputs))
@@ -66,11 +68,12 @@ def changed_inputs(
 def _differences_outside_spec(
     driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, recorded: DesiredUnit, receipt: Receipt
 ) -> list[str]:
-    """Describe the changes to a resolved unit's fingerprint, environment variables and `rerun` dependencies."""
     differences = list[str]()
     if recorded.inputs.fingerprint != inputs.fingerprint:
-        # A driver with `complete`, as for a Kubernetes publication, supplies the fingerprint itself by rendering.
-        subject = "the target's source files" if hasattr(driver, "complete") else "the fingerprint's output"
+        # The fingerprint is normally the digest of what the unit's `fingerprint` command printed. A driver that
+        # publishes Kubernetes manifests supplies it instead, by rendering the files of its deployment target.
+        driver_supplies_fingerprint = hasattr(driver, "complete")
+        subject = "the target's source files" if driver_supplies_fingerprint else "the fingerprint's output"
         differences.append(f"{subject} changed")
     differences += _variable_differences(recorded.inputs, inputs)
     differences += _dependency_differences(dependency_keys(recorded.resolved_spec), dependency_keys(spec))
@@ -95,6 +98,7 @@ def _values_at(spec: Mapping[str, Any], wanted: Iterable[str]) -> Iterator[tuple
 
 
 def _dependency_differences(before: Mapping[UnitAddress, str], after: Mapping[UnitAddress, str]) -> Iterator[str]:
+    # The execution key has the dependencies' keys without their names, so a renamed dependency is no change.
     if sorted(before.values()) == sorted(after.values()):
         return
     for address in sorted({*before, *after}, key=str):
@@ -146,10 +150,11 @@ def _value_text(spec: Mapping[str, Any], pointer: str) -> str | None:
 
 
 def _file_differences(before: InputRecord, after: InputRecord) -> Iterator[str]:
+    # A file that the unit never reads, such as `dev.tfvars` in `prod`, is `unused` and does not count in the key.
     old = {(file.source, file.path): file for file in before.files if not file.unused}
     new = {(file.source, file.path): file for file in after.files}
     for key in sorted({*old, *new}):
-        if key in new and new[key].unused:
+        if key in new and new[key].unused:  # Leaving it out of `new` would report a newly unused file as removed.
             continue
         if key not in old:
             yield _file_entry("+", new[key])

@@ -7,9 +7,6 @@ Suppose that a run executes `db`, whose output `app` reads. The new receipt is n
 2. `Ledger.import_result` imports the results of dead runs.
 3. The run adds its own results to `desired` and `results`, and reads units with `desired_of` and `observed_of`.
 4. `written_documents`, `with_renames`, `imported_record` and `consumed_refs` supply the transition commit.
-
-The fields from `inspected` on also pass findings between the steps of a run, such as from the executor to the reports.
-An *attempt* is an execution that has started since a unit's last receipt, and so may have changed its resources.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -68,9 +65,9 @@ StoredArtifact = Callable[[StateSnapshot, str, str], Data]
 
 
 class Ledger(Struct, dict=True):
-    """Accumulates a run's results. `snapshot` is not modified, except for renames."""
+    """A run's results, and *notes* that other modules keep here for the run's later decisions and its report."""
 
-    snapshot: StateSnapshot
+    snapshot: StateSnapshot  # not modified, except for renames
     stored_artifact: StoredArtifact
     desired: dict[str, DesiredUnit] = {}
     """Desired documents that this run wrote or will write."""
@@ -83,27 +80,27 @@ class Ledger(Struct, dict=True):
     dropped: set[str] = field(default_factory=set)
     """Units whose records this run deletes. One that must stay held keeps a document in `desired`."""
     inspected: dict[str, InspectOutcome] = {}
-    """Uncertain unit -> what its driver found when this run inspected its resources."""
+    """A note: uncertain unit -> what its driver found when this run inspected its resources."""
     replanned: dict[str, str] = {}
-    """Unit -> the digest of the plan that this run made, if it differs from the approved digest."""
+    """A note: unit -> the digest of the plan that this run made, if it differs from the approved digest."""
     renames: Mapping[str, str] = {}
     """Old name -> new name of the units that this run renames. `snapshot` uses the new names."""
     before_renames: StateSnapshot | None = None
     """The state as it is stored, if there are renames."""
     look_alikes: Mapping[str, LookAlike] = {}
-    """Leaving unit -> the unit that it resembles."""
+    """A note: leaving unit -> the unit that it resembles."""
     rolled_back: frozenset[str] = frozenset()
-    """The units that leave only because the environment runs an older commit. The checkout still declares them."""
+    """A note: the units that leave only because the environment runs a commit from before they were added."""
     stopped: dict[str, LimitExceeded] = {}
-    """Unit -> the plan that this run made and was not allowed to apply, and why."""
-    dependencies: dict[str, Dependencies] = {}
-    """The declared dependencies of the units that have been resolved."""
-    rechecked: dict[str, Mapping[str, Attestation]] = {}
-    """Unit -> the results of repeating its outdated attestations in this run. Empty if the check had no result."""
-    restored: dict[str, ObservedUnit] = {}
-    """The results of released units that `restore` has brought back from the state's history."""
+    """A note: unit -> the plan that this run made and was not allowed to apply, and why."""
     replacements: Mapping[str, tuple[str, ...]] = {}
-    """A removed script that a rollback brings back -> the newer units that may have replaced it."""
+    """A note: `{"job": ("service",)}` if a rollback brings back the script `job`, which `service` may have replaced."""
+    dependencies: dict[str, Dependencies] = {}
+    """For `attestations`: the declared dependencies of the units that have been resolved."""
+    rechecked: dict[str, Mapping[str, Attestation]] = {}
+    """For `attestations`: unit -> the results of the tests that this run repeated. Empty if they gave no result."""
+    restored: dict[str, ObservedUnit] = {}
+    """For `attestations`: the results of the released units that `restore` has brought back."""
 
     def moved_from(self, unit: str) -> str | None:
         """Return the stored name of a unit that this run renames."""
@@ -148,8 +145,8 @@ class Ledger(Struct, dict=True):
         if kept is not None:
             self.desired[unit] = kept
 
-    def remove(self, unit: str) -> None:
-        """Finish a unit's deletion: `drop` it, but keep a held document if its teardown request included a hold."""
+    def finish_removal(self, unit: str) -> None:
+        """Drop a removed unit. After `nyl teardown --hold`, a held document remains, so that no run recreates it."""
         self.drop(unit, after_removal(self.desired_of(unit)))
 
     def observed_of(self, unit: str) -> ObservedUnit | None:
@@ -160,7 +157,7 @@ class Ledger(Struct, dict=True):
         return None if unit in self.dropped else self.snapshot.observed.get(unit)
 
     def has_attempt(self, unit: str) -> bool:
-        """Return whether an attempt has started since the unit's latest receipt."""
+        """Return whether an *attempt*, an execution that may have changed resources, followed the latest receipt."""
         return has_attempt(self.desired_of(unit), self.observed_of(unit))
 
     def clear_condition(self, unit: str) -> None:
@@ -223,7 +220,7 @@ class Ledger(Struct, dict=True):
         if imported.checkpoint is not None:
             self.results[unit] = imported.checkpoint
             if imported.checkpoint.removed:
-                self.remove(unit)
+                self.finish_removal(unit)
 
     def import_remaining_results(self) -> None:
         """Import the remaining results of dead runs, whose units have no execution key."""
@@ -310,6 +307,7 @@ def written_documents(
     snapshot = ledger.snapshot
     deleted = (name for name in ledger.dropped if name in snapshot.desired and name not in ledger.desired)
     desired: dict[str, DesiredUnit | None] = dict.fromkeys(deleted)
+    # A document lists the attempts since the unit's receipt. They are void once the unit has succeeded again.
     latest = {name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.desired.items()}
     desired |= {name: doc for name, doc in latest.items() if snapshot.desired.get(name) != doc}
 
@@ -351,7 +349,8 @@ def changed_documents(before: Mapping[str, _T], after: Mapping[str, _T | None]) 
 def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> EnvironmentRecord | None:
     """Return the environment's record with the source commit of the last imported reconcile, or None if unchanged.
 
-    Pass `override` if --source has replaced the environment's usual commit. It is stored with the imported commit.
+    Pass `override` if an earlier run, such as the dead one, chose its commit with --source. The new record then says
+    that the imported commit is an override, and not an ordinary deployment.
     """
     record = ledger.snapshot.environment_record
     commits = reconciled_commits(ledger.takeover.runs)
@@ -367,14 +366,12 @@ def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> E
 def consumed_refs(ledger: Ledger, run: str) -> Consumption:
     """Return the refs of dead runs that `run` deletes with its transition commit.
 
-    A dead run may have a result for a unit that is still uncertain. `nyl recover --accept` needs that result, so the
-    run is `retired`: its run ref is deleted like the other `runs`, but a copy remains as an *evidence ref*.
-    `evidence` has the earlier copies to delete, because their units are no longer uncertain.
+    If `db` is still uncertain, `nyl recover --accept` needs the result that a dead run has for it. That run's ref is
+    deleted too, but a copy remains as an *evidence ref* until no uncertain unit needs it.
     """
     snapshot = ledger.snapshot
     latest_observed = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}
-    return Consumption(
-        runs=frozenset(snapshot.runs) - {run},
-        retired=runs_needed(ledger.takeover.runs, latest_observed),
-        evidence=frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, latest_observed),
-    )
+    runs_to_keep_as_evidence = runs_needed(ledger.takeover.runs, latest_observed)
+    evidence_to_delete = frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, latest_observed)
+    runs_to_delete = frozenset(snapshot.runs) - {run}
+    return Consumption(runs=runs_to_delete, retired=runs_to_keep_as_evidence, evidence=evidence_to_delete)

@@ -137,10 +137,11 @@ def _continuation(
 
 def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Declaration]) -> bool:
     """Return whether `new` declares the same unit as `old`. `other_units` are the rest of the parents' documents."""
+    # A match makes the policy of `new` apply, so a doubtful match counts only if that policy keeps the resources.
     if new == old:
         return True
     if new.name != old.name:
-        # A rename counts if the environment selects the new name. Otherwise it counts only to keep a Retain policy.
+        # A rename is doubtful if the environment does not select the new name.
         return old.name in new.moved_from and (new.selected or new.policy is DeletionPolicy.RETAIN)
     # dev and prod can each have a document named `db`. If dev's is deleted, prod's must not count as its continuation.
     # `new` is taken for such a namesake if it has the namesake's labels or file.
@@ -148,7 +149,7 @@ def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Decl
     if any(other.labels == new.labels for other in namesakes):
         return False
     if any(other.file == new.file for other in namesakes):
-        # If the file contained both units, `new` could be either. It may then add Retain, but must not remove it.
+        # If the file contained both units, `new` could be either. An unknown policy (None) counts as keeping here.
         return new.file == old.file and new.policy is not DeletionPolicy.TEARDOWN
     return True
 

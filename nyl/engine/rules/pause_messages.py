@@ -1,9 +1,10 @@
-"""Tell the user that a rollback has paused an environment, and how to end the pause.
+"""Word the warnings and errors about a rollback, and about the pause that it starts.
 
-After a rollback from v2 to v1, the next merge's job stops with `paused_error`. Its fix, `resume_step`, is to merge a
-fix or a revert. Other advice to run `nyl reconcile` would deploy v2 again, so `deferred` replaces it.
+After a rollback of `prod` from v2 to v1, the next merge's job stops with `paused_error`. Its fix, from `resume_step`,
+advises merging a fix or a revert. A *step* is such a sentence of advice.
 
-A `Phrase` is a part of a message, with optional wordings `for_people` (outside JSON) and `in_workflow` (in a job).
+A `Sentence` is a `str` that remembers its parts, so that a report can adapt its commands and phrases. A `Phrase` has
+optional wordings `for_people` (outside JSON) and `in_workflow` (in a GitHub job).
 """
 
 from nyl.core.codes import Code
@@ -13,14 +14,13 @@ from nyl.engine.rules.repeat_commands import rollback_range
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import Pause
 
-IS_PAUSED = Phrase(
+# These phrases are public so that a job's report can recognize them, and reword one that does not suit its workflows.
+EFFECT_OF_PAUSE = Phrase(
     "Current generated workflows will not deploy it without an approval or a new promotion. `nyl reconcile` still will."
 )
-"""What a pause means for an environment. A job's report rewords it if the repository's workflows ignore pauses."""
 APPROVE_JOB = Phrase("approve it as that job's summary explains")
-"""How to continue a stopped job. Its report rewords this if the repository has no workflow for approvals."""
 RERUN_JOBS = Phrase("choose `Re-run all jobs`")
-"""How to plan again in a workflow. The report of a rollback rewords this, because a rollback must be started again."""
+
 _APPROVAL_RESUMES = Phrase(
     "", in_workflow="Approving this deployment ends the rollback, so approve it only if it includes a fix or a revert. "
 )
@@ -41,7 +41,7 @@ class UnconfirmedPause(NylError):
 def pause_warning(environment: str, pause: Pause, fix: str, *, undoes_rollback: bool = False) -> Diagnostic:
     """Build the warning of a paused environment. A plan that `undoes_rollback` first cautions its reviewer."""
     caution = _APPROVAL_RESUMES if undoes_rollback else ""
-    message = Sentence(caution, _describe_rollback(environment, pause), " ", IS_PAUSED)
+    message = Sentence(caution, _describe_rollback(environment, pause), " ", EFFECT_OF_PAUSE)
     return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment)
 
 
@@ -71,7 +71,8 @@ def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = No
 
 def _how_to_roll_back(environment: str, pause: Pause, deployed: str | None) -> Phrase:
     """Return " with <command>": a reconcile in JSON, `nyl rollback` for people if possible, and "" in a workflow."""
-    # After --unit or a hotfix, neither command would restore what was deployed.
+    # If only some units were rolled back, or another commit has followed, the paused environment did not run v1 alone.
+    # Neither command would then restore what was deployed.
     if pause.current_commit != pause.restored_commit:
         return Phrase("", in_workflow="")
     restored = pause.restored_commit[:12]
@@ -90,7 +91,7 @@ def paused_error(environment: Environment, pause: Pause) -> NylError:
 
 
 def overtaken_error(environment: str, planned_against: str, deployed: str) -> NylError:
-    """Build the error of a run with --source that would replace a commit which was deployed after its plan."""
+    """Build the error of a rollback that was approved too late: it was planned against v2, but v3 is now deployed."""
     return NylError(
         Code.SOURCE_SUPERSEDED,
         f"{environment} was at commit {planned_against[:12]} when this run was planned, but {deployed[:12]} has been "
@@ -101,7 +102,7 @@ def overtaken_error(environment: str, planned_against: str, deployed: str) -> Ny
 
 
 def source_step(source: EnvironmentSource) -> str:
-    """Return the advice on replacing the broken version in an environment's source."""
+    """Advise getting a fix or a revert into the environment's source: its promotion path, pinned commit or branch."""
     if source.promotion_path:
         return "promote a fix or a revert"
     if source.commit:
@@ -117,10 +118,10 @@ def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
     approval = Sentence("; if its job stops, ", APPROVE_JOB)
     if is_plan:
         approval = Sentence(approval, "; a required reviewer who approves this deployment also ends the rollback")
-    reconcile = command("reconcile", environment.name)
-    # Reports look for reconcile commands in a `Sentence`, and add the caution that they would undo the rollback. This
-    # reconcile follows the fix or revert and needs no caution, so the f-string hides it by turning it into plain text.
-    return Sentence(step, Phrase(f", then run {reconcile}", in_workflow=approval))
+    # During a pause, reports caution that any reconcile in a `Sentence` would undo the rollback. This one follows the
+    # fix or revert and needs no caution, so it is passed as plain text, in which reports do not look for commands.
+    plain_text = str(command("reconcile", environment.name))
+    return Sentence(step, Phrase(f", then run {plain_text}", in_workflow=approval))
 
 
 def _describe_rollback(environment: str, pause: Pause) -> str:

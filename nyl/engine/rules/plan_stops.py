@@ -1,4 +1,15 @@
-"""Decide whether a unit may apply its plan."""
+"""Decide whether a unit may apply its plan.
+
+Suppose that a person reviews a plan that resizes `db`, and passes it to `nyl reconcile --plan`. The run plans `db`
+again before it applies anything. If that fresh plan also deletes a disk, `check_change` returns a `Stop`, which says
+why the unit waits and which options continue it.
+
+The unit's `Permission` has its approval and its limits. One limit is the *ceiling*, whose `digest`, `key`, `resources`
+and `values` are the change digest, execution key, actions and attribute values of the reviewed plan.
+
+A script is *varying* if its `plan` step prints different text each time. No digest of that text could match again, so
+its change digest is its execution key.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -35,44 +46,17 @@ UNSEEN_TEARDOWN = "no one has seen its teardown"
 _APPROVAL_OF_PLAN = GrantedOptions(approval=True, has_plan=True)
 
 
-@dataclass(frozen=True)
-class LimitExceeded(AwaitingApproval):
-    """The outcome of a unit whose fresh plan was stopped. The fields after `planned` are those of the `Stop`."""
-
-    reason: str
-    planned: Planned | None = None
-    cause: Cause = Cause.PLAN_DIFFERS
-    plan_may_vary: bool = True
-    """Whether a value that differs in each plan, such as a timestamp, could explain the stop."""
-    outline_digest: str = ""
-    differing_attributes: tuple[str, ...] = ()
-
-    @property
-    def stop(self) -> Stop:
-        """The stop, which an approval of the plan lifts unless a newer commit has taken over."""
-        lifted_by = None if self.cause is Cause.NEWER_COMMIT else _APPROVAL_OF_PLAN
-        return self.with_outline(Stop(self.cause, self.reason, lifted_by))
-
-    def with_outline(self, stop: Stop) -> Stop:
-        """Copy the outline digest and the differing attributes to a stop, so that reports can offer that approval."""
-        return replace(
-            stop,
-            plan_may_vary=self.plan_may_vary,
-            outline_digest=self.outline_digest,
-            differing_attributes=self.differing_attributes,
-        )
-
-
 def check_change(planned: Planned, permission: Permission, policies: "Sequence[PolicyResult]" = ()) -> Stop | None:
     """Return why a plan must not be applied, or None.
 
-    `policies` are the results of its policy checks, after any *waiver*: an approval that accepts a failed policy.
+    `policies` are the results of its policy checks. A failed one may need a *waiver*, an approval that accepts it.
     """
-    permission = permission.for_plan(planned, policies)
+    permission = permission.with_change_digest(planned, policies)
     first_stop = next(_stops_in_order(planned, permission), None)
     stop = _with_waiver(first_stop, policies)
     if stop is None or not stop.needs_consent or not _may_vary(planned, permission):
         return stop
+    # If the plan has a timestamp, an approval of its change digest would never match. Offer to approve its outline.
     return replace(
         stop,
         plan_may_vary=True,
@@ -86,9 +70,10 @@ def _stops_in_order(planned: Planned, permission: Permission) -> Iterator[Stop]:
     ceiling = permission.ceiling
     required_digest = _required_digest(planned, permission)
     is_approved_by_digest = required_digest == planned.digest
-    # `newer_commit` is a clause which says that the branch has moved on. Destroying is left to that commit's run.
-    if ceiling.newer_commit and (destroyed := _destroyed_resources(planned)):
-        yield Stop(Cause.NEWER_COMMIT, f"it would {destroyed}, so {ceiling.newer_commit}")
+    # If the branch has a newer commit, that commit may still need the resources. Destroying is left to its run.
+    newer_commit_message = ceiling.newer_commit
+    if newer_commit_message and (destroyed := _destroyed_resources(planned)):
+        yield Stop(Cause.NEWER_COMMIT, f"it would {destroyed}, so {newer_commit_message}")
     # An approval with this plan's digest lets it exceed the ceiling.
     if not is_approved_by_digest and (excess := describe_excess(planned, ceiling)):
         yield _unreviewed_stop(Cause.OUTSIDE_PLAN, excess, planned, ceiling)
@@ -105,29 +90,29 @@ def _stops_in_order(planned: Planned, permission: Permission) -> Iterator[Stop]:
 
 def _required_digest(planned: Planned, permission: Permission) -> str | None:
     """Return the digest that the plan must have, as from `--approve db=DIGEST`, or None if any digest will do."""
-    if _is_reviewed_by_key(planned, permission):
+    if _is_varying_script_covered_by_review(planned, permission):
         return planned.digest  # The review counts as an approval of this plan.
     approval = permission.approval
     if approval is None:
         return None
-    is_copied_from_unseen_plan = permission.ceiling.ignores_copied_digest and not approval.by_person
-    # CI copied the digest from a plan that no person saw, so a mismatch counts as an approval without a digest.
-    if is_copied_from_unseen_plan and approval.digest != planned.digest:
+    # If CI copied the digest from a plan that no person saw, a mismatch counts as an approval without a digest.
+    no_person_saw_plan = permission.ceiling.ignores_copied_digest
+    if no_person_saw_plan and not approval.by_person and approval.digest != planned.digest:
         return None
     return approval.digest
 
 
-def _is_reviewed_by_key(planned: Planned, permission: Permission) -> bool:
-    """Return whether this is a script whose plan differs each time, and whose execution key is the reviewed one."""
+def _is_varying_script_covered_by_review(planned: Planned, permission: Permission) -> bool:
     approval = permission.approval
     # A person who entered a digest has approved one particular text, which a varying plan cannot confirm.
     if approval is not None and approval.by_person and approval.digest is not None:
         return False
-    return permission.ceiling.accepts_key and planned.digest == permission.ceiling.key
+    review_of_inputs_suffices = permission.ceiling.accepts_key
+    return review_of_inputs_suffices and planned.digest == permission.ceiling.key
 
 
 def _unreviewed_stop(cause: Cause, why: str, planned: Planned, ceiling: Ceiling) -> Stop:
-    is_varying_script = planned.digest == ceiling.key  # Such a script's digest is the reviewed execution key.
+    is_varying_script = planned.digest == ceiling.key
     if cause is Cause.OUTSIDE_PLAN and is_varying_script:
         why = "the `plan` step prints different text each time, so approve the digest of the unit's inputs"
     elif ceiling.digest not in (None, planned.digest, planned.former_digest):
@@ -159,13 +144,13 @@ def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator
     lost = enumerated(lost_resources(planned.resources or ()))
     if not lost:
         return
-    # A commit that this clone has never fetched may have created the resource.
+    # With --local, a commit that this clone has never fetched may have created the resource.
     if permission.known_states is not None and planned.state_version not in permission.known_states:
         why = f"it would {lost}, and Terraform's state may have changed since this clone's last pull (--local)"
         yield Stop(Cause.OUTDATED_CLONE, why, _APPROVAL_OF_PLAN)
     if permission.destruction_needs_digest:
-        # Mention --no-destroy only if the user passed it. `nyl rollback` and `confirm` need the digest too, and can be
-        # recognized because only they guard all volumes.
+        # --no-destroy, `nyl rollback` and `confirm` in nyl.toml all set this limit. Mention the option only if the user
+        # passed it. The other two are recognized by also guarding all Kubernetes volumes.
         is_rollback_or_confirm = permission.volumes is VolumeGuard.ALL
         why = "which can lose data" if is_rollback_or_confirm else "and the run has --no-destroy"
         yield Stop(permission.loss_cause, f"it would {lost}, {why}", _APPROVAL_OF_PLAN)
@@ -203,7 +188,6 @@ def _destroyed_resources(planned: Planned) -> str:
 
 
 def _with_waiver(stop: Stop | None, policies: "Sequence[PolicyResult]") -> Stop | None:
-    """Add the policies that need a waiver to the stop, or stop for them alone."""
     if not policies:
         return stop
     from nyl.engine.rules.policies import waiver_reason
@@ -218,7 +202,6 @@ def _may_vary(planned: Planned, permission: Permission) -> bool:
     """Return whether a value that differs in every run, such as a timestamp, could explain why the plan stopped."""
     ceiling = permission.ceiling
     differs_from_approval = _required_digest(planned, permission) not in (None, planned.digest)
-    # The ceiling's `values`, `digest` and `resources` are those of the reviewed plan.
     if differs_from_approval or altered_attributes(planned, ceiling, ceiling.values):
         return True
     # A script's text and a deleted object's values cannot be compared as attributes, but the digest covers them. If the
@@ -229,3 +212,31 @@ def _may_vary(planned: Planned, permission: Permission) -> bool:
 
 def _actions(changes: Iterable[ResourceChange] | None) -> set[tuple[str, ResourceAction]]:
     return {change.as_displayed for change in changes or ()}
+
+
+@dataclass(frozen=True)
+class LimitExceeded(AwaitingApproval):
+    """A `Stop` from `check_change` in the form of an execution's outcome, together with the stopped plan."""
+
+    reason: str
+    planned: Planned | None = None
+    cause: Cause = Cause.PLAN_DIFFERS
+    plan_may_vary: bool = True
+    """Whether a value that differs in each plan, such as a timestamp, could explain the stop."""
+    outline_digest: str = ""
+    differing_attributes: tuple[str, ...] = ()
+
+    @property
+    def stop(self) -> Stop:
+        """The stop, which an approval of the plan lifts unless a newer commit has taken over."""
+        lifted_by = None if self.cause is Cause.NEWER_COMMIT else _APPROVAL_OF_PLAN
+        return self.with_outline(Stop(self.cause, self.reason, lifted_by))
+
+    def with_outline(self, stop: Stop) -> Stop:
+        """Copy the outline digest and the differing attributes to a stop, so that reports can offer that approval."""
+        return replace(
+            stop,
+            plan_may_vary=self.plan_may_vary,
+            outline_digest=self.outline_digest,
+            differing_attributes=self.differing_attributes,
+        )

@@ -37,7 +37,7 @@ def after_revert_step(environment: str, unit: str) -> str:
     )
 
 
-def with_rejected_state(conditions: Mapping[str, Condition]) -> tuple[str, ...]:
+def units_with_rejected_state(conditions: Mapping[str, Condition]) -> tuple[str, ...]:
     """Return the units that failed because the backend rejected their Terraform state."""
     return tuple(name for name, condition in conditions.items() if condition.category == FailureCategory.BACKEND)
 

@@ -2,6 +2,9 @@
 
 Suppose that the state has `db`, and the source commit has `store` with `movedFrom: db` instead. `find_renames` returns
 `{"db": "store"}`. Without that match, `db` would be *leaving*: a run would tear it down, and then create `store`.
+
+A run may also have renamed `db` and died before it recorded that. Its run ref then says `store`, while the unit's
+*stored name* is still `db`. Both have the same `uid`, the ID that a unit gets when it first starts.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Set
@@ -29,7 +32,7 @@ def find_renames(
 ) -> dict[str, str]:
     """Map old to new names for the renames that are not recorded yet. Raises NYL-MOVE-INVALID.
 
-    `units` is the ownership set. `dead` contains the unimported runs, with their units under the stored names.
+    `units` is the ownership set. `dead` has the dead runs of `state.runs`, translated to the stored names.
     """
     desired, observed = _documents_with_dead_runs(state, dead)
     leaving = {name: document for name, document in desired.items() if name not in units}
@@ -76,9 +79,9 @@ def is_replaceable(desired: DesiredUnit, observed: ObservedUnit | None) -> bool:
 def _documents_with_dead_runs(
     state: StateSnapshot, dead: Mapping[str, RunRef]
 ) -> tuple[dict[str, DesiredUnit], dict[str, ObservedUnit | None]]:
-    """Return the state's desired and observed documents, with the dead runs' newest ones on top."""
     desired = dict(state.desired)
     observed = dict[str, ObservedUnit | None](state.observed)
+    # `breaks` lists the broken leases. They affect only the message on how a run ended, which is not needed here.
     for name, entries_newest_first in inherited_entries(dead, breaks=()).items():
         newest = entries_newest_first[0]
         if newest.document is not None:
@@ -90,21 +93,19 @@ def _documents_with_dead_runs(
 def _stored_names_of_dead_run_units(
     state: StateSnapshot, dead: Iterable[str], desired: Mapping[str, DesiredUnit]
 ) -> dict[str, str | None]:
-    """Map each unit's name in a dead run to its name in nyl's state: `{"store": "db"}` if that run renamed `db`.
-
-    `state.runs` has the names that the runs used, and `desired` has the stored names. The units' uids connect the two.
-    """
+    """Map the names that dead runs used to the stored names: `{"store": "db"}` if such a run renamed `db`."""
     name_by_uid = {doc.unit.uid: name for name, doc in desired.items()}
     return {name: name_by_uid.get(doc.unit.uid) for run in dead for name, doc in state.runs[run].desired.items()}
 
 
 def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], stored_name: str | None) -> list[str]:
-    """Return the leaving units that a unit's `movedFrom` lists. `stored_name` is its name before a dead run."""
+    """Return the leaving units that a unit's `movedFrom` lists. `stored_name` is `db` if a dead run renamed it."""
     listed = [old for old in dict.fromkeys(unit.former_names) if old in leaving]
     if listed:
-        # A record without an incarnation has no resources, so it must not make the rename ambiguous.
-        with_incarnation = [old for old in listed if leaving[old].unit.uid]
-        return with_incarnation or [listed[-1]]
+        # A unit that never started has no resources, so it must not make the rename ambiguous. If none of the listed
+        # units has started, none has resources to lose, and one of them is enough.
+        started = [old for old in listed if leaving[old].unit.uid]
+        return started or [listed[-1]]
     # A rename that a dead run started is completed even if `movedFrom` has been removed since.
     if stored_name is not None and stored_name in leaving:
         return [stored_name]
@@ -127,11 +128,12 @@ def _units_sharing_a_name(
 
     if found := candidates_with(former_names(document)):
         return found
-    # If the environment skipped the commit that had the `movedFrom`, only the source history reveals the rename. Search
-    # it for a tombstone only if the unit was *spared*: a commit such as a hotfix lacks it, but did not remove it.
-    is_permanent_tombstone = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
-    if history is None or is_permanent_tombstone:
+    # A tombstone normally belongs to a unit that was removed, and not renamed. The exception is a *spared* unit: `db`
+    # is also stored as a tombstone while the environment runs a hotfix that branched off before `db` was added.
+    was_removed = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
+    if history is None or was_removed:
         return []
+    # If the environment skipped the commit that had the `movedFrom`, only the source history reveals the rename.
     return candidates_with(history(document) or ())
 
 

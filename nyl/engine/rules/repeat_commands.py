@@ -1,7 +1,12 @@
 """Build the commands that repeat or continue an environment's last reconcile, promotion or rollback.
 
-Suppose that `prod` was rolled back to A with --source. That records a `pause`, whose `restored_commit` is A. A plain
-reconcile would undo the rollback, so `continuing_command` returns `nyl reconcile -e prod --source A --no-destroy`.
+Suppose that `prod` was rolled back to commit A with --source. A plain reconcile would undo the rollback, so
+`continuing_command` returns `nyl reconcile -e prod --source A --no-destroy`. It reads these parts of the state:
+
+    pause.restored_commit   A, the commit to which the rollback returned
+    pause.current_commit    also A, until --source deploys a hotfix. None if --unit selected only some units.
+    override                set after any --source, such as a hotfix without a rollback. `partial` after --unit.
+    promotions              each promotion path's newest promotion. A promoted environment is rolled back with one.
 """
 
 from collections.abc import Sequence
@@ -19,13 +24,13 @@ def redeploy_command(environment: Environment, snapshot: StateSnapshot) -> Comma
     path = environment.source.promotion_path
     if not path:
         return None
-    record = snapshot.promotions.get(path)
-    return command("promote", path=path, revision=record.source_commit[:12] if record else None)
+    promotion = snapshot.promotions.get(path)
+    return command("promote", path=path, revision=promotion.source_commit[:12] if promotion else None)
 
 
 def is_rolled_back(snapshot: StateSnapshot) -> bool:
     """Return whether a rollback is in effect, with --source or as a promotion."""
-    return snapshot.pause is not None or any(record.rollback for record in snapshot.promotions.values())
+    return snapshot.pause is not None or any(promotion.rollback for promotion in snapshot.promotions.values())
 
 
 def continuing_command(snapshot: StateSnapshot) -> CommandLine:
@@ -65,33 +70,33 @@ def with_expiring_promotions(steps: Sequence[CommandLine], sequence: int) -> tup
     return tuple(expiring)
 
 
-def started_rollback(snapshot: StateSnapshot) -> CommandLine | None:
+def finish_rollback_command(snapshot: StateSnapshot) -> CommandLine | None:
     """Return the command that finishes a started rollback of all units, or None if another version has followed.
 
-    The command gets a `rollback_range`. If the environment is already at the restored commit, that is `GOOD..GOOD`.
+    If the rollback to A failed in one unit, `prod` is already recorded at A. The command then has the range `A..A`,
+    which deploys A again only while no other commit has replaced it.
     """
-    # A rollback with --source records a pause. After --unit or a hotfix, its current commit is not the restored one.
     pause = snapshot.pause
     if pause is not None and pause.current_commit == pause.restored_commit:
         revision = rollback_range(pause.restored_commit, pause.restored_commit)
         return command("rollback", snapshot.environment).with_options(revision=revision)
-    return _started_rollback_by_promotion(snapshot)
+    return _finish_promoted_rollback_command(snapshot)
 
 
-def _started_rollback_by_promotion(snapshot: StateSnapshot) -> CommandLine | None:
-    """Return the same command for a rollback that was recorded as a promotion, and not as a pause."""
+def _finish_promoted_rollback_command(snapshot: StateSnapshot) -> CommandLine | None:
     rollback = command("rollback", snapshot.environment)
-    record = snapshot.environment_record
-    if record is None or snapshot.override is not None:
+    deployed = snapshot.environment_record
+    if deployed is None or snapshot.override is not None:
         return None
     for promotion in snapshot.promotions.values():
-        restores_earlier_version = promotion.pauses  # Such a rollback pauses the promotions through its path.
+        # A rollback that only cancels promotions which were never deployed has nothing to finish.
+        restores_earlier_version = promotion.pauses
         if not restores_earlier_version:
             continue
-        awaits_reconcile = promotion.sequence > (record.applied_promotion_sequence or 0)
+        awaits_reconcile = promotion.sequence > (deployed.applied_promotion_sequence or 0)
         if awaits_reconcile:
             # Leave GOOD to the rollback, because a promotion of values alone does not give the commit to restore.
-            return rollback.with_options(revision=rollback_range(None, record.source_commit))
-        if promotion.source_commit == record.source_commit:
-            return rollback.with_options(revision=rollback_range(record.source_commit, record.source_commit))
+            return rollback.with_options(revision=rollback_range(None, deployed.source_commit))
+        if promotion.source_commit == deployed.source_commit:
+            return rollback.with_options(revision=rollback_range(deployed.source_commit, deployed.source_commit))
     return None

@@ -20,7 +20,7 @@ from nyl.engine.model.selectors import units_by_environment
 from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.runners import runner_name
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.rules.repeat_commands import continuing_command, started_rollback
+from nyl.engine.rules.repeat_commands import continuing_command, finish_rollback_command
 from nyl.engine.run.commit_messages import format_headline
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.git.config import Identity
@@ -139,7 +139,7 @@ def report_of(operation: StateOperation, snapshot: StateSnapshot, change: StateC
         landed_section(operation.environment, snapshot, landed),
         diagnostics=change.diagnostics,
         continuation=continuing_command(snapshot),
-        started_rollback=started_rollback(snapshot),
+        started_rollback=finish_rollback_command(snapshot),
     )
     return Report(
         ReportKind.OPERATION,

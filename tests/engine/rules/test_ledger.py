@@ -110,7 +110,7 @@ def test_an_attempt_under_the_new_name_outdates_a_renamed_units_receipt(replaced
 )
 def test_a_removed_unit_keeps_only_a_held_document_without_an_incarnation(document, holds, is_held):
     known = Ledger(snapshot((document, STORED)), stored, holds=holds)
-    known.remove("db")
+    known.finish_removal("db")
     known.write_holds(DeclaredKinds(S, {}))
     wanted, seen = written_documents(known)
     kept = wanted["db"] and (wanted["db"].lifecycle, wanted["db"].unit.uid, wanted["db"].spec)

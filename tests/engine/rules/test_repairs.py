@@ -24,7 +24,7 @@ from nyl.engine.rules.exec_repairs import (
     stored_command,
     with_repair,
 )
-from nyl.engine.rules.holds import held_detail
+from nyl.engine.rules.holds import describe_held_unit
 from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.run_rules import Candidate, RunRules, permit, permit_unevaluated
 from nyl.project.resources import DriftRepair
@@ -285,12 +285,12 @@ def test_the_report_shows_who_did_what_when_and_why() -> None:
 
 
 def test_a_held_unit_reports_how_its_work_ended_and_of_its_repair_next_to_what_waits() -> None:
-    assert held_detail(HELD, None) == held_detail(HELD, observed()) == ""
-    assert held_detail(HELD, REPAIRED, "blocked") == describe_repair(REPAIR)
+    assert describe_held_unit(HELD, None) == describe_held_unit(HELD, observed()) == ""
+    assert describe_held_unit(HELD, REPAIRED, "blocked") == describe_repair(REPAIR)
     waiting = replace(HELD, hold=replace(HOLD, pending=PendingChange(S, OTHER_KEY)))
-    assert held_detail(waiting, REPAIRED) == f"a change is pending at {S}; {describe_repair(REPAIR)}"
+    assert describe_held_unit(waiting, REPAIRED) == f"a change is pending at {S}; {describe_repair(REPAIR)}"
     unknown = observed(condition=uncertain())
-    assert held_detail(waiting, unknown) == f"uncertain: {uncertain().reason}; a change is pending at {S}"
+    assert describe_held_unit(waiting, unknown) == f"uncertain: {uncertain().reason}; a change is pending at {S}"
 
 
 def test_a_teardown_that_waits_is_not_a_repair() -> None:

@@ -11,7 +11,7 @@ from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, LeavingEffect
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.ceilings import Ceiling
-from nyl.engine.rules.permissions import Consent, Permission, allowed_change
+from nyl.engine.rules.permissions import Consent, Permission, with_approval
 from nyl.engine.rules.plan_stops import LimitExceeded, check_change
 from nyl.engine.rules.reviewed_plan import (
     ReviewDecision,
@@ -47,7 +47,7 @@ def below(*reviewed, **fields):
 
 
 def approved(permission, digest):
-    return allowed_change(Consent("key", digest), permission)
+    return with_approval(Consent("key", digest), permission)
 
 
 def shown(*consents, is_teardown=False):

@@ -173,7 +173,7 @@ def test_only_a_requested_hold_outlasts_a_teardown(document):
 
 
 @table(
-    "grant, starts_planned_teardown, is_allowed",
+    "grant, any_teardown_has_plan, is_allowed",
     {
         "no teardown has a plan": (GrantedOptions(teardown=True), False, True),
         "the step reviews the plan": (GrantedOptions(teardown=True, has_plan=True), True, True),
@@ -181,6 +181,6 @@ def test_only_a_requested_hold_outlasts_a_teardown(document):
         "no grant": (None, True, False),
     },
 )
-def test_a_suggested_reconcile_allows_no_teardown_with_an_unreviewed_plan(grant, starts_planned_teardown, is_allowed):
-    line = allowing_command("dev", grant, starts_planned_teardown=starts_planned_teardown)
+def test_a_suggested_reconcile_allows_no_teardown_with_an_unreviewed_plan(grant, any_teardown_has_plan, is_allowed):
+    line = allowing_command("dev", grant, any_teardown_has_plan=any_teardown_has_plan)
     assert ("--allow-teardown" in str(line)) is is_allowed
