@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from nyl.action.setup.workflows import project_usage, update_text
+from nyl.action.setup.project_usage import project_usage
+from nyl.action.setup.workflows import update_text
 from nyl.core.clock import SystemClock
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace

@@ -6,9 +6,10 @@ stages, so `search-production` does not start. The alert therefore offers `nyl-r
 
 from collections.abc import Iterable
 
-from nyl.action.github_run import markdown_context, open_workspace
+from nyl.action.github_run import open_workspace
 from nyl.action.inputs import ActionInputs
 from nyl.action.pipelines.pipeline_rules import bypass_of, pipeline_reads
+from nyl.action.report_context import markdown_context
 from nyl.action.stages.stage_facts import environment_producers, other_later_pipelines
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings

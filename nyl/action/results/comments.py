@@ -13,9 +13,10 @@ in the `nyl-operate` workflow, such as `rollback` (`inputs.operation_name`).
 
 from collections.abc import Sequence
 
-from nyl.action.github_run import approve_workflow_url, markdown_context, open_workspace
+from nyl.action.github_run import open_workspace
 from nyl.action.inputs import ActionInputs, Operation, step_key
 from nyl.action.plan_file import planned_section, planned_units
+from nyl.action.report_context import approve_workflow_url, markdown_context
 from nyl.action.results.outcomes import StepReport, has_failed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity

@@ -206,7 +206,7 @@ def _skip_new_environment(inputs: ActionInputs, files: ReportFiles, process: Sur
     The new environment has no state yet. Skipping it allows the later stages to start. Only a step with the input
     `skip-superseded` is skipped.
     """
-    from nyl.action.plans.new_environments import skipped_plan
+    from nyl.action.plans.skipped_plans import skipped_plan
 
     if not inputs.skip_superseded:
         return None

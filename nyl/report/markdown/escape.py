@@ -11,7 +11,7 @@ Use `code` for a name, `prose` for a sentence, `fence` for a tool's output, and 
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from html import escape
 from typing import NamedTuple
@@ -42,11 +42,6 @@ _CLOSES_PARENTHESIS = re.compile(r"[^()]+\)")
 _QUOTED = re.compile(r"((?<!\S)\(|)(?<![`\w])`([^`]+)`(\)?[,;:.!?]?)(?![`\w])")
 """Text in backticks. The groups are an opening parenthesis, the text, and the punctuation after it."""
 _TAB = 4
-_TERRAFORM = re.compile(r'^(?:[-+~/ ]+ resource "|Changes to Outputs:)', re.MULTILINE)
-_MARKER = re.compile(r"( *)([-+~])( .*)")
-"""A changed line of a Terraform plan, such as `  ~ size = 1 -> 2`: its indentation, its marker and the rest."""
-HEREDOC = re.compile(r"([-+~ ]*+).*<<-EOT(?: #.*)?")
-"""The line that opens a multi-line string in a plan. The group is its indentation and marker."""
 
 
 class _Token(NamedTuple):
@@ -124,24 +119,6 @@ def clipped(text: str, most: int) -> str:
     if len(text) <= most:
         return text
     return f"{text[: most - 1]}…"
-
-
-def is_unified_diff(plan: str) -> bool:
-    """Return whether a plan contains a unified diff."""
-    return "\n@@ " in plan
-
-
-def is_terraform_plan(plan: str) -> bool:
-    """Return whether a plan has the format of Terraform and OpenTofu."""
-    return not is_unified_diff(plan) and bool(_TERRAFORM.search(plan))
-
-
-def plan_fence(plan: str) -> str:
-    """Return a plan as a code block, highlighted if it has change markers."""
-    if is_terraform_plan(plan):
-        return fence("\n".join(_markers_first(plan)), "diff")
-    is_diff = any(line.startswith(("+", "-")) for line in plan.splitlines())
-    return fence(plan, "diff" if is_diff else "text")
 
 
 def _table_row(cells: Sequence[str]) -> str:
@@ -231,30 +208,3 @@ def _after_last_carriage_return(line: str) -> str:
     if "\r" not in line:
         return line
     return next((segment for segment in reversed(line.split("\r")) if segment), "")
-
-
-def _markers_first(plan: str) -> Iterator[str]:
-    """Move Terraform's markers to the first column, which is the only one that GitHub's diff highlighting reads.
-
-    A multi-line string (heredoc) can contain dashes that are not markers. Terraform prints the markers of its lines two
-    columns to the right of `EOT`, and the lines themselves further right:
-
-        ~ values = <<-EOT
-              - an unchanged item of a YAML list
-            - a removed line
-          EOT
-    """
-    eot_column: int | None = None  # None outside a heredoc
-    for line in plain_lines(plan):
-        marked = _MARKER.fullmatch(line)
-        if marked and (eot_column is None or len(marked[1]) <= eot_column + 2):
-            indent, marker, rest = marked.groups()
-            # The highlighting expects `!` on a changed line.
-            yield marker.replace("~", "!") + indent + rest
-        else:
-            yield line
-        if eot_column is None:
-            if opening := HEREDOC.fullmatch(line):
-                eot_column = len(opening[1])
-        elif line.startswith(f"{' ' * eot_column}EOT"):
-            eot_column = None

@@ -162,3 +162,18 @@ def shared_diagnostics(outcomes: Sequence[Outcome]) -> Sequence[Diagnostic]:
             if subject not in subjects:
                 subjects.append(subject)
     return [replace(diagnostic, unit=", ".join(subjects)) for diagnostic, subjects in subjects_by_diagnostic.items()]
+
+
+def unit_name(environment: str, unit: UnitReport, qualified: bool) -> str:
+    """Return a unit's name as a code span: `db`, or `prod/db` if `qualified`."""
+    if qualified:
+        return code(f"{environment}/{unit.unit}")
+    return code(unit.unit)
+
+
+def shared_name(shared: SharedUnit, qualified: bool) -> str:
+    """Like `unit_name`, but list the environments if there are several, as in "`db` in `dev` and `prod`"."""
+    if len(shared.reports) > 1:
+        return f"{code(shared.unit.unit)} in {code_list(shared.reports)}"
+    (environment,) = shared.reports
+    return unit_name(environment, shared.unit, qualified)

@@ -327,3 +327,8 @@ def _sort_key(unit: UnitReport) -> int:
     """Return the unit's place in headline order. Only waiting units and those with policies sort by category."""
     sorts_by_category = unit.may_run or unit.policies
     return _ORDER[_category(unit) if sorts_by_category else unit.verdict]
+
+
+def changed_and_leaving(outcome: Outcome) -> tuple[UnitReport, ...]:
+    """Return the changed units, and then the leaving ones."""
+    return (*outcome.changed, *outcome.leaving)

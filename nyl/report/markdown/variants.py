@@ -15,9 +15,9 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 
 from nyl.core.text import counted
 from nyl.engine.model.results import UnitReport
-from nyl.report.markdown.escape import code, fence, is_terraform_plan, is_unified_diff, plain_lines
+from nyl.report.markdown.escape import code, fence, plain_lines
 from nyl.report.markdown.grouping import code_list
-from nyl.report.markdown.heredocs import fold_heredocs
+from nyl.report.markdown.plan_text import fold_heredocs, is_terraform_plan, is_unified_diff
 
 _MAX_DIFFERING_LINES = 30
 _TERRAFORM_HEADINGS = ("  # ", "Changes to Outputs:")

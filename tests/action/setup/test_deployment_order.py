@@ -6,7 +6,7 @@ import re
 import pytest
 
 from nyl.action.setup.deployment_order import DeploymentOrder
-from nyl.action.setup.workflows import write_first_stages
+from nyl.action.setup.project_usage import write_first_stages
 from nyl.action.stages.stage_rules import earlier_environments
 from nyl.core.structs import replace
 from nyl.engine.model.unit_graph import reachable

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.action.setup.workflows import project_usage
+from nyl.action.setup.project_usage import project_usage
 from nyl.action.stages.stage_facts import environment_producers
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError

@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.diagnostics import Location, NylError
-from nyl.project.scaffold.needed_workflow import called_permissions, push_workflows
+from nyl.project.scaffold.team_workflows import called_permissions, push_workflows
 from tests.support.worlds.world import World
 
 CALLABLE = "on: [pull_request, workflow_call]\npermissions: {contents: read}\njobs:\n  test:\n    runs-on: linux\n"

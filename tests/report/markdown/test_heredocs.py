@@ -5,7 +5,7 @@ import pytest
 from nyl.core import system
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
-from nyl.report.markdown.heredocs import fold_heredocs
+from nyl.report.markdown.plan_text import fold_heredocs
 from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.markdown.workflow_approvals import WaitingUnit, with_plans
 from tests.units.terraform.modules import LOCAL, Module

@@ -17,7 +17,7 @@ from nyl.engine.model.results import (
 )
 from nyl.project.units import UnitAddress
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
-from nyl.report.markdown.escape import plan_fence
+from nyl.report.markdown.plan_text import plan_fence
 from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.notes import Medium, row_notes
 from nyl.units.outcomes import OutputLoss, ResourceAction, ResourceChange

@@ -5,7 +5,8 @@ import os
 
 import pytest
 
-from nyl.github.context import ActionsContext, generated_workflows
+from nyl.action.report_context import generated_workflows
+from nyl.github.context import ActionsContext
 from tests.support import tools
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import WRITE_TOKEN, serve_git_host

@@ -1,0 +1,112 @@
+"""Tell reviewers which destructions a merge does not approve."""
+
+from collections.abc import Sequence
+
+from nyl.core.text import counted, enumerated
+from nyl.engine.model.results import Action, UnitReport
+from nyl.engine.rules.lost_resources import data_losses
+from nyl.report.markdown.alarms import AlarmKind, alarm_kinds
+from nyl.report.markdown.approvals import needs_approval
+from nyl.report.markdown.budget import Block, Part, Rank
+from nyl.report.markdown.escape import clipped, code
+from nyl.report.markdown.grouping import unit_name
+from nyl.report.markdown.outcomes import Outcome, changed_and_leaving
+from nyl.units.outcomes import ResourceAction
+
+_MAX_LINE_LENGTH = 200
+_MAX_LISTED = 10
+_MAX_CHANGES_PER_UNIT = 3
+
+
+def pending_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool, deploys: bool) -> Block | None:
+    """Return an alert for the units whose teardown or destructive plan comes entirely from the branch `base`.
+
+    `outcomes` contains only that branch's pending work. `deploys` is false if no workflow deploys the project.
+    """
+    names_by_label: dict[str, list[str]] = {}
+    for outcome in outcomes:
+        for unit in outcome.leaving_and_changed:
+            if label := _pending_label(unit):
+                names_by_label.setdefault(label, []).append(unit_name(outcome.section.environment, unit, qualified))
+    if not names_by_label:
+        return None
+    text = f"> [!CAUTION]\n> **Already pending on {base}**"
+    if deploys:
+        text += ", and not approved by merging this pull request"
+    text += "\n>"
+    for label, names in names_by_label.items():
+        text += f"\n> - {label} {enumerated(names, _MAX_LISTED)}"
+    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+
+
+def _pending_label(unit: UnitReport) -> str | None:
+    kinds = alarm_kinds(unit)
+    if unit.verdict is Action.TEARDOWN:
+        return "Teardown of"
+    if AlarmKind.RESOURCE in kinds or AlarmKind.SCRIPT in kinds:
+        return "Destructions in"
+    if AlarmKind.ACTION in kinds:
+        return "Actions in"
+    if AlarmKind.KEPT in kinds:
+        return "Removals from the tree of"
+    return None
+
+
+def pending_destructions_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
+    """Return an alert for the units that a pull request changes, but whose destructions `base` already plans."""
+    bullets = []
+    actions = set[ResourceAction]()
+    for outcome in outcomes:
+        for unit in outcome.changed:
+            if unit.pending is None:
+                continue
+            name = unit_name(outcome.section.environment, unit, qualified)
+            changes = [
+                f"{each.action} {code(clipped(each.address, _MAX_LINE_LENGTH))}" for each in unit.pending.resources
+            ]
+            bullets.append(f"\n> - {name}: {enumerated(changes, _MAX_CHANGES_PER_UNIT)}")
+            actions.update(each.action for each in unit.pending.resources)
+    if not bullets:
+        return None
+    text = f"> [!IMPORTANT]\n> **Already pending on {base}**, and not approved by merging this pull request\n>"
+    text += "".join(bullets[:_MAX_LISTED])
+    if more := len(bullets[_MAX_LISTED:]):
+        text += f"\n> - Destructions in {counted(more, 'more unit')}"
+    if ResourceAction.REPLACE in actions:
+        text += f"\n>\n> If {base} is deployed first and this pull request replaces a resource again, "
+        text += "the merge approves that replacement."
+    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+
+
+def uncompared_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
+    """Return an alert for the teardowns and destructive plans that nyl could not compare with the branch `base`."""
+    names = []
+    for outcome in outcomes:
+        for unit in changed_and_leaving(outcome):
+            if unit.is_uncompared and (unit.verdict is Action.TEARDOWN or alarm_kinds(unit)):
+                names.append(unit_name(outcome.section.environment, unit, qualified))
+    if not names:
+        return None
+    text = f"> [!IMPORTANT]\n> nyl could not compare {enumerated(names, _MAX_LISTED)} with {base}, "
+    text += "so merging this pull request does not approve their teardowns, destructions or actions."
+    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+
+
+def automatic_merge_block(outcomes: Sequence[Outcome]) -> Block | None:
+    """Return a note about auto-merge, if merging a pull request can approve a loss of data that it causes."""
+    deployed = (outcome for outcome in outcomes if not outcome.section.awaits_promotion)
+    if not any(_merge_approves_loss(unit) for outcome in deployed for unit in changed_and_leaving(outcome)):
+        return None
+    text = "> [!NOTE]\n> If this pull request merges automatically, approve it or enable auto-merge **after** you read "
+    text += "this plan (if auto-merge is on, disable it first), "
+    text += "or the changes that can lose data will wait for another approval."
+    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+
+
+def _merge_approves_loss(unit: UnitReport) -> bool:
+    # These wait however the pull request is merged, as a teardown does in the generated workflows.
+    if unit.is_uncompared or needs_approval(unit):
+        return False
+    pending = unit.pending.resources if unit.pending else ()
+    own_losses = set(data_losses(unit.kind, unit.resources or ())).difference(pending)
+    return unit.verdict is Action.TEARDOWN or bool(own_losses)
