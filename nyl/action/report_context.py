@@ -1,4 +1,8 @@
-"""Collect the details of the workflow run for a Markdown report."""
+"""Collect the facts with which a Markdown report links to its workflow run and suggests workflows.
+
+For example, a comment suggests the operation `deploy` of the workflow `nyl-operate` only if that file offers it.
+The facts come from the runner's variables, the Action's inputs (`NYL_ACTION_*`) and the generated workflow files.
+"""
 
 import re
 from collections.abc import Collection, Mapping
@@ -11,18 +15,18 @@ from nyl.action.github_run import ACTION_COMMAND, DEPLOY_OPERATION, open_workspa
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.core.system import surroundings
-from nyl.github.context import ActionsContext
+from nyl.github.context import GITHUB_COM, ActionsContext
 from nyl.report.markdown.run_details import MarkdownContext
 
 ROLLBACK_RANGE = "NYL_ACTION_ROLLBACK_RANGE"
 """Set by the operation `rollback` to `GOOD..BAD`: the commit that it restores, and the one that it undoes."""
-_GENERATED = ("nyl-approve", "nyl-operate", "nyl-promote", "nyl-reconcile")
+_WORKFLOW_NAMES = ("nyl-approve", "nyl-operate", "nyl-promote", "nyl-reconcile")
 _INPUT = re.compile(r"\binputs\.([\w-]+)")
 """A use of a workflow input, as in `${{ inputs.skip }}`."""
 _RELEASE_BRANCH = re.compile(r"github\.ref == 'refs/heads/((?:[^']|'')+)'")
 """A branch in a job's condition, as in `github.ref == 'refs/heads/release'`. A quote in the name is doubled."""
 _OPTIONS = re.compile(r"^\s*options:(\s*\[[^\]]*|(?:\s+- [\w-]+.*)+)", re.MULTILINE)
-"""The choices of a workflow's first `choice` input, as a flow or block sequence."""
+"""The choices of a workflow's first `choice` input, written as `options: [hold, deploy]` or as a block list."""
 
 
 def markdown_context(environ: Mapping[str, str]) -> MarkdownContext:
@@ -64,8 +68,53 @@ def markdown_context(environ: Mapping[str, str]) -> MarkdownContext:
     )
 
 
+class GeneratedWorkflows(Struct, frozen=True):
+    """The features of the workflows that nyl generated. The mappings' keys are workflows, such as `nyl-approve`."""
+
+    pages: Mapping[str, str]
+    """The URL of each workflow's page on GitHub."""
+    inputs: Mapping[str, frozenset[str]]
+    operations: frozenset[str]
+    """The operations that a user can select when starting `nyl-operate`."""
+    release_branches: Mapping[str, frozenset[str]]
+    """The branches that each workflow runs from, in addition to the default branch."""
+    ignores_pauses: bool = False
+    """Whether the workflows predate the Action's input `on-pause`, and so deploy every merge, even after a rollback."""
+
+
+def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> GeneratedWorkflows:
+    """Read the generated workflows in the checkout, which an older nyl may have written. Missing files are skipped."""
+    directory = Path(environ.get("GITHUB_WORKSPACE") or ".", ".github", "workflows")
+    pages: dict[str, str] = {}
+    inputs: dict[str, frozenset[str]] = {}
+    branches: dict[str, frozenset[str]] = {}
+    operations = frozenset[str]()
+    ignores_pauses = False
+    for name in _WORKFLOW_NAMES:
+        with suppress(OSError):
+            text = (directory / f"{name}.yml").read_text(encoding="utf-8", errors="replace")
+            pages[name] = f"{context.server_url}/{context.repository}/actions/workflows/{name}.yml"
+            inputs[name] = frozenset(_INPUT.findall(text))
+            listed = frozenset(branch.replace("''", "'") for branch in _RELEASE_BRANCH.findall(text))
+            branches[name] = listed - {context.default_branch}
+            if name == "nyl-operate":
+                ignores_pauses = "on-pause:" not in text
+                if options := _OPTIONS.search(text):
+                    operations = frozenset(re.findall(r"\w[\w-]*", options[1]))
+    return GeneratedWorkflows(pages, inputs, operations, branches, ignores_pauses)
+
+
+def approve_workflow_url(environ: Mapping[str, str]) -> str:
+    """Return the page of the workflow in the Action's `approve-workflow` input, or '' if it is not set."""
+    file = environ.get("NYL_ACTION_APPROVE_WORKFLOW", "").strip()
+    if not file:
+        return ""
+    server = (environ.get("GITHUB_SERVER_URL") or GITHUB_COM).rstrip("/")
+    return f"{server}/{environ.get('GITHUB_REPOSITORY', '')}/actions/workflows/{file}"
+
+
 def _pipelines(environ: Mapping[str, str], reconcile_inputs: Collection[str]) -> Mapping[str, str]:
-    """Map each environment to its entry in `github.pipelines`, if `nyl-reconcile` has an input to choose one."""
+    """Map each environment to its key in `github.pipelines`, such as a team, if `nyl-reconcile` can choose one."""
     if "pipelines" not in reconcile_inputs:
         return {}
     from nyl.engine.rules.stages import environment_pipelines
@@ -85,48 +134,3 @@ def _chosen_revisions(environ: Mapping[str, str]) -> dict[str, str]:
     if environ.get("NYL_ACTION_OPERATION_NAME", "").strip() != DEPLOY_OPERATION:
         return {}
     return {environment: environ.get("NYL_ACTION_REVISION", "").strip()}
-
-
-def approve_workflow_url(environ: Mapping[str, str]) -> str:
-    """Return the page of the workflow in the Action's `approve-workflow` input, or '' if it is not set."""
-    file = environ.get("NYL_ACTION_APPROVE_WORKFLOW", "").strip()
-    if not file:
-        return ""
-    server = (environ.get("GITHUB_SERVER_URL") or "https://github.com").rstrip("/")
-    return f"{server}/{environ.get('GITHUB_REPOSITORY', '')}/actions/workflows/{file}"
-
-
-class GeneratedWorkflows(Struct, frozen=True):
-    """The features of the workflows that nyl generated. The mappings' keys are workflows, such as `nyl-approve`."""
-
-    pages: Mapping[str, str]
-    """The URL of each workflow's page on GitHub."""
-    inputs: Mapping[str, frozenset[str]]
-    operations: frozenset[str]
-    """The operations that a user can select when starting `nyl-operate`."""
-    release_branches: Mapping[str, frozenset[str]]
-    """The branches that each workflow runs from, in addition to the default branch."""
-    ignores_pauses: bool = False
-    """Whether the workflows predate the action's input `on-pause`, and so deploy every merge, even after a rollback."""
-
-
-def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> GeneratedWorkflows:
-    """Read the generated workflows in the checkout, which an older nyl may have written. Missing files are skipped."""
-    folder = Path(environ.get("GITHUB_WORKSPACE") or ".", ".github", "workflows")
-    pages: dict[str, str] = {}
-    inputs: dict[str, frozenset[str]] = {}
-    branches: dict[str, frozenset[str]] = {}
-    operations = frozenset[str]()
-    ignores_pauses = False
-    for name in _GENERATED:
-        with suppress(OSError):
-            text = (folder / f"{name}.yml").read_text(encoding="utf-8", errors="replace")
-            pages[name] = f"{context.server_url}/{context.repository}/actions/workflows/{name}.yml"
-            inputs[name] = frozenset(_INPUT.findall(text))
-            listed = frozenset(branch.replace("''", "'") for branch in _RELEASE_BRANCH.findall(text))
-            branches[name] = listed - {context.default_branch}
-            if name == "nyl-operate":
-                ignores_pauses = "on-pause:" not in text
-                if options := _OPTIONS.search(text):
-                    operations = frozenset(re.findall(r"\w[\w-]*", options[1]))
-    return GeneratedWorkflows(pages, inputs, operations, branches, ignores_pauses)

@@ -6,7 +6,7 @@ Both jobs do this: the first to fail before the review, and the second because i
 from collections.abc import Collection, Iterator
 
 from nyl.action.github_run import open_workspace
-from nyl.action.stages.stage_checks import not_reached
+from nyl.action.stages.stage_checks import not_reached_error
 from nyl.action.stages.stage_facts import checked_branch, earlier_environments
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -46,7 +46,7 @@ def checked_commit(name: str, revision: str, process: Surroundings) -> str:
     # Ancestors count as reached, because a commit that changed nothing is not recorded.
     if any(map(contains_commit, tips)) and not any(map(contains_commit, _recorded_commits(workspace, name))):
         pipeline = environment_pipelines(workspace.worktree).get(name)
-        raise not_reached(name, commit, is_promoted=is_promoted, pipeline=pipeline)
+        raise not_reached_error(name, commit, is_promoted=is_promoted, pipeline=pipeline)
     return commit
 
 

@@ -1,6 +1,12 @@
-"""Skip an environment without a state in the merge that adds it."""
+"""Skip an environment without a state in the merge that adds it.
 
-from collections.abc import Collection, Iterable
+Suppose that a pull request adds `staging`, and is merged before anyone runs `nyl state init staging`. `skipped_plan`
+gives `staging` an empty plan with a warning, so that the other environments are still deployed.
+
+A state that was never created looks like one whose branches were deleted. The push that adds the Environment is the
+only evidence that it is new, so only that push's run may skip it.
+"""
+
 from contextlib import suppress
 
 from nyl.action.github_run import open_workspace
@@ -16,8 +22,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.git.deepening import recent_commits
 from nyl.github.context import ActionsContext
 
-_SEARCHED_COMMITS = 100
-"""How far `_push_adds` looks back for a declaration. Without a limit, a new environment would fetch all history."""
+_SEARCHED_COMMITS = 100  # Without a limit, the search for an earlier declaration would fetch all history.
 
 
 def skipped_plan(name: str, process: Surroundings) -> Report | None:
@@ -37,11 +42,7 @@ def skipped_plan(name: str, process: Surroundings) -> Report | None:
 
 
 def _push_adds(workspace: Workspace, name: str, base: str) -> bool:
-    """Return whether a push onto commit `base` adds an environment that cannot have had a state.
-
-    It may have had one if a recent commit declares it, or if it is the new name of an environment that the push removes
-    and whose state has units. Raises the errors of the project at `base`.
-    """
+    """Return whether a push onto commit `base` adds a certainly new environment. Raises the errors of that commit."""
     if not base or not SourceRemote(workspace).has_commit(base):
         return False
     base_environments = workspace.project_at(base).environments
@@ -51,25 +52,16 @@ def _push_adds(workspace: Workspace, name: str, base: str) -> bool:
     removed_environments = [
         each for key, each in base_environments.items() if key not in workspace.worktree.environments
     ]
-    their_units = map(_recorded_units, states.read_all(removed_environments).values())
-    return is_added(name, declared_before, their_units)
-
-
-def _recorded_units(state: ReadState | NylError) -> Collection[str] | None:
-    if isinstance(state, NylError):
-        return None
-    _store, snapshot = state
-    return snapshot.desired
-
-
-def is_added(name: str, declared_before: Iterable[str], removed_units: Iterable[Collection[str] | None]) -> bool:
-    """Return whether a push adds an environment that is certainly new, so that its missing state is no error.
-
-    `declared_before` are the environments of recent commits. `removed_units` has an entry for each environment that the
-    push removes: the units in its state, or None if that is unreadable.
-    """
+    removed_states = states.read_all(removed_environments).values()
     # The push restores the environment, whose state may have been lost.
     if name in declared_before:
         return False
     # It may be a removed environment under a new name, unless all of those are known to have no units.
-    return all(units is not None and not units for units in removed_units)
+    return all(map(_is_known_to_be_empty, removed_states))
+
+
+def _is_known_to_be_empty(state: ReadState | NylError) -> bool:
+    if isinstance(state, NylError):
+        return False
+    _store, snapshot = state
+    return not snapshot.desired  # the units

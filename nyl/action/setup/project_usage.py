@@ -1,4 +1,8 @@
-"""Find out what a project needs from the generated workflows."""
+"""Find out what a project needs from the workflows that `nyl init --github` and `nyl update github` generate.
+
+For example, a project that deploys `dev` and then `prod`, and has Terraform units, needs jobs for two stages and a
+workflow that checks for drift. `project_usage` returns these needs as a `Usage`, from which the workflows are rendered.
+"""
 
 from collections.abc import Iterator
 from typing import Literal
@@ -95,13 +99,13 @@ def _runs_unmerged_code(environment: Environment) -> bool:
 
 
 def find_release_branches(workspace: Workspace) -> tuple[str, ...]:
-    """Return the *release branches*: those other than the default branch that an environment's `source.revision` names.
+    """Return the branches, other than the default one, that an environment follows with `source.revision`.
 
     A revision may be a tag, whose environment no push would deploy. It therefore counts only if the clone has such a
     branch, or if the workflows already list it.
     """
     repository = workspace.repository
-    previous = generation_options(github_files(workspace.root))
+    previous = generation_options(github_files(workspace.root))  # those of the existing workflows
     environments = workspace.worktree.environments.values()
     followed = {environment.source.followed_name for environment in environments}
     names = filter(None, followed - {known_default_branch(repository, previous.branch)})

@@ -1,4 +1,8 @@
-"""Reject a workflow run that would deploy out of order."""
+"""Reject a manually started workflow run that would deploy from the wrong branch or overtake an earlier stage.
+
+Suppose that a merge deploys `dev` and then `prod`, and fails in `dev`. An operation on `prod` must not deploy the
+change anyway. A `branch` is None for the default branch, or else one of the `release_branches`, which also deploy.
+"""
 
 from collections.abc import Collection, Mapping
 
@@ -20,40 +24,37 @@ _SKIP_ADVICE = "to bypass the earlier stages, set its input `skip`, which also d
 def check_selection(
     environments: Mapping[str, Environment],
     skipped: Collection[str],
-    required: str,
+    to_approve: str,
     branch: str | None,
     release_branches: Collection[str],
 ) -> None:
-    """Raise NYL-ACTION-INPUT unless the named environments exist, and `branch` can deploy the `required` one.
-
-    `required` is the environment that the user wants to approve, or "". `branch` is None for the default branch.
-    """
-    for name in filter(None, (*skipped, required)):
+    """Raise NYL-ACTION-INPUT unless the named environments exist, and `branch` deploys `to_approve`, if it is set."""
+    for name in filter(None, (*skipped, to_approve)):
         if name not in environments:
             fix = suggest(name, environments, "environment")
             raise NylError(Code.ACTION_INPUT, f"Unknown environment {name}.", fix)
-    if not required:
+    if not to_approve:
         return
-    if required in skipped:
-        raise NylError(Code.ACTION_INPUT, f"Cannot both approve and skip {required}.", "remove it from `skip`")
-    deploying_branch = release_branch(environments[required].source, release_branches)
+    if to_approve in skipped:
+        raise NylError(Code.ACTION_INPUT, f"Cannot both approve and skip {to_approve}.", "remove it from `skip`")
+    deploying_branch = release_branch(environments[to_approve].source, release_branches)
     if deploying_branch != branch:
         where = f"the branch {deploying_branch}" if deploying_branch else "the default branch"
         fix = f"start the workflow again, and choose {where} under `Use workflow from`"
-        raise NylError(Code.ACTION_INPUT, f"Only {where} deploys {required}.", fix)
+        raise NylError(Code.ACTION_INPUT, f"Only {where} deploys {to_approve}.", fix)
 
 
-def check_passed(environment: str, unit: str, status: Report, branch: str | None) -> None:
+def check_changes_passed(environment: str, unit: str, status: Report, branch: str | None) -> None:
     """Raise NYL-ACTION-INPUT if a unit or its dependencies have changes that have not passed the earlier stages.
 
-    `unit` is a name, or `*` for all. `status` must cover exactly `environment` and those in its earlier stages.
+    `unit` is a name, or `*` for all. `status` is the `nyl status` of exactly `environment` and its earlier stages.
     """
     sections = {section.environment: section for section in status.environments}
     target = sections.pop(environment)
     behind = [name for name, section in sections.items() if section.exit is not Exit.OK]
     if not behind:
         return
-    # A section without a graph means that the status is unavailable. The changes are then unknown, so raise its errors.
+    # Without a dependency graph, the environment's status could not be read. Its changes are unknown, so fail.
     if target.graph is None:
         raise NylErrors(
             NylError(each.code, each.message, each.fix, environment=environment) for each in target.diagnostics
@@ -81,7 +82,7 @@ def _with_dependencies(unit: str, graph: UnitGraph) -> set[str]:
     return needed
 
 
-def not_reached(environment: str, commit: str, *, is_promoted: bool, pipeline: str | None = None) -> NylError:
+def not_reached_error(environment: str, commit: str, *, is_promoted: bool, pipeline: str | None = None) -> NylError:
     """Return the error for a `deploy` operation that would overtake the earlier stages or a promotion.
 
     `pipeline` is the key of the environment's team in `github.pipelines`, if it has one.

@@ -257,7 +257,6 @@ def _refused(reason: str, fix: str) -> NylError:
 
 
 def _place_at(repository: Repository, folder: Path) -> HookPlace:
-    """Describe a hooks directory in relation to a repository."""
     roots = [root for root in (repository.root, repository.common_dir, repository.git_dir) if root is not None]
     is_shared = not any(folder.resolve().is_relative_to(root.resolve()) for root in roots)
     return HookPlace(folder, is_shared, _husky_script(folder), _lefthook_files(repository.root))
@@ -324,11 +323,8 @@ def _check_movable(place: HookPlace, is_tracked: bool) -> None:
     else:
         return
     restore = "run `nyl hooks uninstall`, then " if is_installed else ""
-    raise NylError(
-        Code.HOOK_REFUSED,
-        f"Cannot install the pre-push hook: {reason}.",
-        f"{restore}call nyl from {place.hook}, after any command that reads standard input: {_LINE} || exit",
-    )
+    fix = f"{restore}call nyl from {place.hook}, after any command that reads standard input: {_LINE} || exit"
+    raise _refused(reason, fix)
 
 
 def _may_depend_on_name(hook: Path) -> bool:

@@ -1,12 +1,10 @@
-"""Check the team's workflow that `github.needs` refers to, and the generated jobs that call it.
+"""Describe the generated job that calls the workflow in `github.needs`, and check that it is up to date.
 
-With `needs = "ci.yml"` under `[github]` in nyl.toml, deployments wait for ci.yml. These chains of calls run it:
+With `needs = "ci.yml"` under `[github]` in nyl.toml, deployments wait for ci.yml. A job in nyl-reconcile calls it, and
+must grant it the permissions that it requests. So must nyl-approve, which calls nyl-reconcile. If ci.yml requests a new
+permission, `call_errors` reports that these workflows must be generated again.
 
-    a merge        `push`                 nyl-reconcile -> ci.yml
-    an approval    `workflow_dispatch`    nyl-approve -> nyl-reconcile -> ci.yml
-
-GitHub validates every called workflow before it starts a run, so one that cannot be called stops all deployments.
-`needed_workflow` checks ci.yml before nyl generates the call. `call_errors` also checks that the call is up to date.
+`files` has the YAML files under `.github`, by path.
 """
 
 from collections.abc import Mapping
@@ -20,14 +18,12 @@ from nyl.project.scaffold.workflow_templates import NEEDED_JOB, RECONCILE_WORKFL
 
 
 def needed_workflow(files: Mapping[str, bytes], project: Project) -> NeededWorkflow | None:
-    """Return the call to generate, or None without `github.needs`. Raises NYL-WORKFLOW-NEEDS with all problems.
-
-    Here and in the other functions, `files` has the YAML files under `.github`, by path.
-    """
+    """Return the call to generate, or None without `github.needs`. Raises NYL-WORKFLOW-NEEDS with all problems."""
     name = project.config.github.needs
     if name is None:
         return None
     permissions = called_permissions(files, name, Location(project.config.file))
+    # A promoted environment does not deploy the branch that the workflow tests, so its approvals skip the call.
     promoted = sorted(key for key, environment in project.environments.items() if environment.source.promotion_path)
     return NeededWorkflow(name, permissions, tuple(promoted))
 

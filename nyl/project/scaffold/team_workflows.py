@@ -1,4 +1,13 @@
-"""Check that one of the team's own workflows can be called."""
+"""Inspect the team's own workflows, mainly to check that nyl's generated ones can call the one in `github.needs`.
+
+With `needs = "ci.yml"` under `[github]` in nyl.toml, these chains of calls run ci.yml before a deployment:
+
+    a merge        `push`                 nyl-reconcile -> ci.yml
+    an approval    `workflow_dispatch`    nyl-approve -> nyl-reconcile -> ci.yml
+
+GitHub validates every called workflow before it starts a run, so one that cannot be called stops all deployments.
+`files` has the YAML files under `.github`, by path. They are parsed into PyYAML's nodes, which have line numbers.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -20,17 +29,19 @@ _SCOPE = re.compile(r"[a-z]+(-[a-z]+)*")
 _TRUE = re.compile(r"true|\$\{\{\s*true\s*\}\}", re.IGNORECASE)
 _EXPRESSION = re.compile(r"\$\{\{.*?\}\}", re.DOTALL)
 _EVENT_TEST = re.compile(
-    r"github\.event_name\s*[=!]=\s*'\w+'|'\w+'\s*[=!]=\s*github\.event_name"
-    r"|contains\(\s*(?:fromJSON\('[^']*'\)|'[^']*')\s*,\s*github\.event_name\s*\)"
-    r"|(?:contains|startsWith)\(\s*github\.event_name\s*,\s*'\w+'\s*\)",
-    re.IGNORECASE,
+    r"""
+    github\.event_name \s*[=!]=\s* '\w+'    # github.event_name == 'push'
+    | '\w+' \s*[=!]=\s* github\.event_name  # 'push' != github.event_name
+    | contains\( \s* (?:fromJSON\('[^']*'\)|'[^']*') \s*,\s* github\.event_name \s* \)  # contains(LIST, EVENT)
+    | (?:contains|startsWith)\( \s* github\.event_name \s*,\s* '\w+' \s* \)             # startsWith(EVENT, 'push')
+    """,
+    re.IGNORECASE | re.VERBOSE,
 )
-"""A test of the event, such as `github.event_name == 'push'` or `contains('push schedule', github.event_name)`."""
 _CALLING_EVENTS = ("push", "workflow_dispatch", "workflow_call")
 
 
 def called_permissions(files: Mapping[str, bytes], name: str, setting: Location) -> dict[str, str]:
-    """Return the permissions that a workflow's caller needs. Raises NYL-WORKFLOW-NEEDS with all problems."""
+    """Check a workflow, and return the permissions to grant it. Raises NYL-WORKFLOW-NEEDS with all problems."""
     own = _team_workflows(files)
     if name not in own:
         message = f"`github.needs` refers to {name}, which is not one of your workflows in {_DIRECTORY}."
@@ -53,6 +64,20 @@ def push_workflows(files: Mapping[str, bytes]) -> Iterator[str]:
             is_only_for_tags = "tags" in filters and "branches" not in filters
             if "push" in _names(events) and not is_only_for_tags:
                 yield name
+
+
+def missing_permissions(requested: Mapping[str, str], granted: Mapping[str, str]) -> list[str]:
+    """Return the `requested` permissions that `granted` does not cover, as in "`contents: write`"."""
+    return [f"`{scope}: {level}`" for scope, level in requested.items() if granted.get(scope) not in (level, "write")]
+
+
+def _team_workflows(files: Mapping[str, bytes]) -> dict[str, bytes]:
+    paths = (PurePosixPath(path) for path in files if path not in WORKFLOWS)
+    return {path.name: files[str(path)] for path in paths if str(path.parent) == _DIRECTORY}
+
+
+def _position(problem: Diagnostic) -> tuple[str, int]:
+    return (problem.location.file, problem.location.line or 0) if problem.location else ("", 0)
 
 
 class _CallCheck:
@@ -233,20 +258,6 @@ def _is_true_for(test: str, event: str) -> bool:
     """Evaluate a match of `_EVENT_TEST`, such as `github.event_name != 'push'`, for an event."""
     is_listed = event in re.findall(r"\w+", test.lower())
     return not is_listed if "!=" in test else is_listed
-
-
-def missing_permissions(requested: Mapping[str, str], granted: Mapping[str, str]) -> list[str]:
-    """Return the `requested` permissions that `granted` does not cover, as in "`contents: write`"."""
-    return [f"`{scope}: {level}`" for scope, level in requested.items() if granted.get(scope) not in (level, "write")]
-
-
-def _team_workflows(files: Mapping[str, bytes]) -> dict[str, bytes]:
-    paths = (PurePosixPath(path) for path in files if path not in WORKFLOWS)
-    return {path.name: files[str(path)] for path in paths if str(path.parent) == _DIRECTORY}
-
-
-def _position(problem: Diagnostic) -> tuple[str, int]:
-    return (problem.location.file, problem.location.line or 0) if problem.location else ("", 0)
 
 
 def _mappings(root: Node) -> Iterator[Node]:

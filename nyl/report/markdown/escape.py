@@ -1,4 +1,4 @@
-"""Format untrusted text, including plans, so that Markdown and HTML display it literally.
+"""Format untrusted text so that Markdown and HTML display it literally.
 
 Outside code, GitHub also interprets @mentions, #1, GH-1, commit ids, URLs, email addresses and :emoji:. That list may
 grow, so everything except plain English words is formatted as code. For example, `prose` turns the first line into the
@@ -7,7 +7,7 @@ second:
     see @alice and main.tf, then retry
     see `@alice` and `main.tf`, then retry
 
-Use `code` for a name, `prose` for a sentence, `fence` for a tool's output, and `plan_fence` for a plan.
+Use `code` for a name, `prose` for a sentence, and `fence` for a tool's output.
 """
 
 import re
@@ -41,7 +41,7 @@ _OPENS_PARENTHESIS = re.compile(r"\([^()]+")
 _CLOSES_PARENTHESIS = re.compile(r"[^()]+\)")
 _QUOTED = re.compile(r"((?<!\S)\(|)(?<![`\w])`([^`]+)`(\)?[,;:.!?]?)(?![`\w])")
 """Text in backticks. The groups are an opening parenthesis, the text, and the punctuation after it."""
-_TAB = 4
+_TAB_WIDTH = 4
 
 
 class _Token(NamedTuple):
@@ -111,7 +111,7 @@ def fence(text: str, language: str = "text") -> str:
 def plain_lines(text: str) -> list[str]:
     """Split text into lines, removing colors, cursor movements and text overwritten by carriage returns."""
     bare = without_colours(without_moves(text)).replace("\r\n", "\n")
-    return [_after_last_carriage_return(line).expandtabs(_TAB) for line in bare.split("\n")]
+    return [_after_last_carriage_return(line).expandtabs(_TAB_WIDTH) for line in bare.split("\n")]
 
 
 def clipped(text: str, most: int) -> str:
@@ -128,7 +128,7 @@ def _table_row(cells: Sequence[str]) -> str:
 
 
 def _one_visible_line(text: str) -> str:
-    return _visible(without_colours(without_moves(text)).expandtabs(_TAB))
+    return _visible(without_colours(without_moves(text)).expandtabs(_TAB_WIDTH))
 
 
 def _visible(line: str) -> str:

@@ -1,4 +1,11 @@
-"""Tell reviewers which destructions a merge does not approve."""
+"""Build the alerts that tell a pull request's reviewers which destructions its merge does not approve.
+
+Suppose that `main` already plans to delete a bucket, and has not been deployed. That deletion is *pending*. It appears
+in every pull request's plan, but a merge approves only the destructions that the pull request causes.
+
+Each public function returns one alert, or None. An `Outcome` has one environment's changed and leaving (removed) units.
+`base` is the base branch's name in Markdown. With `qualified`, a unit's name includes its environment: `prod/db`.
+"""
 
 from collections.abc import Sequence
 
@@ -13,7 +20,7 @@ from nyl.report.markdown.grouping import unit_name
 from nyl.report.markdown.outcomes import Outcome, changed_and_leaving
 from nyl.units.outcomes import ResourceAction
 
-_MAX_LINE_LENGTH = 200
+_MAX_ADDRESS_LENGTH = 200
 _MAX_LISTED = 10
 _MAX_CHANGES_PER_UNIT = 3
 
@@ -36,7 +43,7 @@ def pending_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool, de
     text += "\n>"
     for label, names in names_by_label.items():
         text += f"\n> - {label} {enumerated(names, _MAX_LISTED)}"
-    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+    return _alert(text)
 
 
 def _pending_label(unit: UnitReport) -> str | None:
@@ -48,7 +55,7 @@ def _pending_label(unit: UnitReport) -> str | None:
     if AlarmKind.ACTION in kinds:
         return "Actions in"
     if AlarmKind.KEPT in kinds:
-        return "Removals from the tree of"
+        return "Removals from the tree of"  # the published manifests, whose objects Argo CD keeps
     return None
 
 
@@ -62,7 +69,7 @@ def pending_destructions_block(outcomes: Sequence[Outcome], base: str, *, qualif
                 continue
             name = unit_name(outcome.section.environment, unit, qualified)
             changes = [
-                f"{each.action} {code(clipped(each.address, _MAX_LINE_LENGTH))}" for each in unit.pending.resources
+                f"{each.action} {code(clipped(each.address, _MAX_ADDRESS_LENGTH))}" for each in unit.pending.resources
             ]
             bullets.append(f"\n> - {name}: {enumerated(changes, _MAX_CHANGES_PER_UNIT)}")
             actions.update(each.action for each in unit.pending.resources)
@@ -75,7 +82,7 @@ def pending_destructions_block(outcomes: Sequence[Outcome], base: str, *, qualif
     if ResourceAction.REPLACE in actions:
         text += f"\n>\n> If {base} is deployed first and this pull request replaces a resource again, "
         text += "the merge approves that replacement."
-    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+    return _alert(text)
 
 
 def uncompared_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
@@ -89,24 +96,30 @@ def uncompared_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool)
         return None
     text = f"> [!IMPORTANT]\n> nyl could not compare {enumerated(names, _MAX_LISTED)} with {base}, "
     text += "so merging this pull request does not approve their teardowns, destructions or actions."
-    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+    return _alert(text)
 
 
 def automatic_merge_block(outcomes: Sequence[Outcome]) -> Block | None:
     """Return a note about auto-merge, if merging a pull request can approve a loss of data that it causes."""
+    # A merge deploys and approves nothing in an environment that awaits a promotion.
     deployed = (outcome for outcome in outcomes if not outcome.section.awaits_promotion)
     if not any(_merge_approves_loss(unit) for outcome in deployed for unit in changed_and_leaving(outcome)):
         return None
     text = "> [!NOTE]\n> If this pull request merges automatically, approve it or enable auto-merge **after** you read "
     text += "this plan (if auto-merge is on, disable it first), "
     text += "or the changes that can lose data will wait for another approval."
-    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+    return _alert(text)
 
 
 def _merge_approves_loss(unit: UnitReport) -> bool:
-    # These wait however the pull request is merged, as a teardown does in the generated workflows.
+    # These units wait for an approval however the pull request is merged, as a teardown does in generated workflows.
     if unit.is_uncompared or needs_approval(unit):
         return False
     pending = unit.pending.resources if unit.pending else ()
     own_losses = set(data_losses(unit.kind, unit.resources or ())).difference(pending)
     return unit.verdict is Action.TEARDOWN or bool(own_losses)
+
+
+def _alert(text: str) -> Block:
+    """Give the alert the priority of the list of leaving units. If it is omitted, it counts as a warning."""
+    return Block.title(Rank.LEAVING, text, Part.WARNINGS)

@@ -1,4 +1,8 @@
-"""Fold the multi-line strings in a Terraform plan, which prints all of their lines even if only one changes."""
+"""Make a plan's text readable in a Markdown code block.
+
+`plan_fence` lets GitHub color the changed lines, by turning `  ~ size = 1 -> 2` into `!   size = 1 -> 2`. Terraform
+prints a multi-line string (*heredoc*) whole even if one line changes, so `fold_heredocs` hides the unchanged lines.
+"""
 
 import re
 from collections.abc import Callable, Iterator
@@ -9,13 +13,58 @@ from nyl.core.text import counted
 from nyl.report.markdown.escape import fence, plain_lines
 
 _CONTEXT = 5
-"""The lines that remain at each end of a folded run."""
+"""The lines that remain at each end of a folded *run* of consecutive lines."""
 _LONGEST_RUN = 4 * _CONTEXT
 _TERRAFORM = re.compile(r'^(?:[-+~/ ]+ resource "|Changes to Outputs:)', re.MULTILINE)
 _MARKER = re.compile(r"( *)([-+~])( .*)")
 """A changed line of a Terraform plan, such as `  ~ size = 1 -> 2`: its indentation, its marker and the rest."""
-HEREDOC = re.compile(r"([-+~ ]*+).*<<-EOT(?: #.*)?")
+_HEREDOC = re.compile(r"([-+~ ]*+).*<<-EOT(?: #.*)?")
 """The line that opens a multi-line string in a plan. The group is its indentation and marker."""
+
+
+def is_unified_diff(plan: str) -> bool:
+    """Return whether a plan contains a unified diff."""
+    return "\n@@ " in plan
+
+
+def is_terraform_plan(plan: str) -> bool:
+    """Return whether a plan has the format of Terraform and OpenTofu."""
+    return not is_unified_diff(plan) and bool(_TERRAFORM.search(plan))
+
+
+def plan_fence(plan: str) -> str:
+    """Return a plan as a code block, highlighted if it has change markers."""
+    if is_terraform_plan(plan):
+        return fence("\n".join(_markers_first(plan)), "diff")
+    is_diff = any(line.startswith(("+", "-")) for line in plan.splitlines())
+    return fence(plan, "diff" if is_diff else "text")
+
+
+def _markers_first(plan: str) -> Iterator[str]:
+    """Move Terraform's markers to the first column, which is the only one that GitHub's diff highlighting reads.
+
+    A heredoc can contain dashes that are not markers. Terraform prints the markers of its lines two columns to the
+    right of `EOT`, and the lines themselves further right:
+
+        ~ values = <<-EOT
+              - an unchanged item of a YAML list
+            - a removed line
+          EOT
+    """
+    eot_column: int | None = None  # None outside a heredoc
+    for line in plain_lines(plan):
+        marked = _MARKER.fullmatch(line)
+        if marked and (eot_column is None or len(marked[1]) <= eot_column + 2):
+            indent, marker, rest = marked.groups()
+            # The highlighting expects `!` on a changed line.
+            yield marker.replace("~", "!") + indent + rest
+        else:
+            yield line
+        if eot_column is None:
+            if opening := _HEREDOC.fullmatch(line):
+                eot_column = len(opening[1])
+        elif line.startswith(f"{' ' * eot_column}EOT"):
+            eot_column = None
 
 
 class _Heredoc(NamedTuple):
@@ -78,7 +127,7 @@ def _folded_lines(plan: str, fold: Callable[[_Heredoc], list[str]]) -> Iterator[
     lines = iter(plan.split("\n"))
     for line in lines:
         yield line
-        if opening := HEREDOC.fullmatch(line):
+        if opening := _HEREDOC.fullmatch(line):
             yield from _rest_of_heredoc(opening[1], lines, fold)
 
 
@@ -92,48 +141,3 @@ def _rest_of_heredoc(prefix: str, lines: Iterator[str], fold: Callable[[_Heredoc
             return [*fold(heredoc), line]
         body.append(line)
     return body  # the driver has truncated the plan
-
-
-def is_unified_diff(plan: str) -> bool:
-    """Return whether a plan contains a unified diff."""
-    return "\n@@ " in plan
-
-
-def is_terraform_plan(plan: str) -> bool:
-    """Return whether a plan has the format of Terraform and OpenTofu."""
-    return not is_unified_diff(plan) and bool(_TERRAFORM.search(plan))
-
-
-def plan_fence(plan: str) -> str:
-    """Return a plan as a code block, highlighted if it has change markers."""
-    if is_terraform_plan(plan):
-        return fence("\n".join(_markers_first(plan)), "diff")
-    is_diff = any(line.startswith(("+", "-")) for line in plan.splitlines())
-    return fence(plan, "diff" if is_diff else "text")
-
-
-def _markers_first(plan: str) -> Iterator[str]:
-    """Move Terraform's markers to the first column, which is the only one that GitHub's diff highlighting reads.
-
-    A multi-line string (heredoc) can contain dashes that are not markers. Terraform prints the markers of its lines two
-    columns to the right of `EOT`, and the lines themselves further right:
-
-        ~ values = <<-EOT
-              - an unchanged item of a YAML list
-            - a removed line
-          EOT
-    """
-    eot_column: int | None = None  # None outside a heredoc
-    for line in plain_lines(plan):
-        marked = _MARKER.fullmatch(line)
-        if marked and (eot_column is None or len(marked[1]) <= eot_column + 2):
-            indent, marker, rest = marked.groups()
-            # The highlighting expects `!` on a changed line.
-            yield marker.replace("~", "!") + indent + rest
-        else:
-            yield line
-        if eot_column is None:
-            if opening := HEREDOC.fullmatch(line):
-                eot_column = len(opening[1])
-        elif line.startswith(f"{' ' * eot_column}EOT"):
-            eot_column = None

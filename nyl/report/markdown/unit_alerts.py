@@ -1,4 +1,10 @@
-"""Build the alerts about policies, empty Terraform states and tools' warnings."""
+"""Build the alerts about units that need attention: a failed policy, an empty Terraform state, or a tool's warning.
+
+For example, Terraform's deprecation warning is easy to miss in a unit's collapsed details, so an alert has its title.
+
+Each public function returns one alert, or None. An `Outcome` has one environment's changed and leaving (removed) units,
+and `shared_units` combines a unit's equal results from several. With `qualified`, a unit is named as in `prod/db`.
+"""
 
 from collections.abc import Sequence
 
@@ -7,17 +13,11 @@ from nyl.engine.model.results import UnitReport
 from nyl.report.findings import is_denied, policy_sentences
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.escape import clipped, code, prose
-from nyl.report.markdown.grouping import (
-    policy_key,
-    shared_name,
-    shared_units,
-    unit_name,
-)
+from nyl.report.markdown.grouping import policy_key, shared_name, shared_units, unit_name
 from nyl.report.markdown.outcomes import Outcome, changed_and_leaving
 
-_MAX_LINE_LENGTH = 200
-_MAX_LISTED = 10
-_LONGEST_WARNING_TITLE = 200
+_MAX_TEXT_LENGTH = 200
+_MAX_NAMES = 10
 _MAX_WARNING_TITLES = 20
 
 
@@ -35,7 +35,7 @@ def policy_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | Non
         return None
     level = "CAUTION" if is_denied(denied_first[0].unit) else "WARNING"
     items = (f"> [!{level}]\n> **Policies that did not pass**\n>{bullets[0]}", *bullets[1:])
-    # The short form loses nothing, so `if_omitted` counts 0. The notice counts only the items that do not fit.
+    # A shortened report counts the `short_items` that do not fit. The text has no more, so `if_omitted` adds 0.
     return Block.of_text(
         Rank.ALARMS, "".join(items), if_omitted=(0, Part.POLICIES), short_items=items, item_kind=Part.POLICIES
     )
@@ -47,11 +47,11 @@ def empty_states_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block
     for outcome in outcomes:
         for unit in outcome.changed:
             if unit.empty_workspace:
-                workspace = code(clipped(unit.empty_workspace, _MAX_LINE_LENGTH))
+                workspace = code(clipped(unit.empty_workspace, _MAX_TEXT_LENGTH))
                 names.append(f"{unit_name(outcome.section.environment, unit, qualified)} (workspace {workspace})")
     if not names:
         return None
-    text = f"> [!WARNING]\n> **The Terraform state is empty** for {enumerated(names, _MAX_LISTED)}. That is expected "
+    text = f"> [!WARNING]\n> **The Terraform state is empty** for {enumerated(names, _MAX_NAMES)}. That is expected "
     text += "for a new root module or environment. If the resources already exist, correct the backend or workspace "
     text += "before you deploy, or they will be created again."
     return Block.title(Rank.ALARMS, text, Part.WARNINGS)
@@ -62,13 +62,13 @@ def tool_warnings_block(outcomes: Sequence[Outcome]) -> Block | None:
     bullets = []
     for shared in shared_units(outcomes, lambda outcome: outcome.leaving_and_changed, _warning_titles):
         for title in _warning_titles(shared.unit):
-            bullets.append(f"\n> - {shared.label}: {prose(clipped(title, _LONGEST_WARNING_TITLE))}")
+            bullets.append(f"\n> - {shared.label}: {prose(clipped(title, _MAX_TEXT_LENGTH))}")
     if not bullets:
         return None
     text = f"> [!WARNING]\n> **{counted(len(bullets), 'tool warning')}**\n>" + "".join(bullets[:_MAX_WARNING_TITLES])
     if len(bullets) > _MAX_WARNING_TITLES:
         text += f"\n> - and {len(bullets) - _MAX_WARNING_TITLES} more"
-    # The alert gets space before the details do. If it is omitted, the report gives the number of warnings.
+    # With this rank, the alert gets space before the details. If it is omitted, the report counts the warnings.
     return Block.of_text(Rank.APPROVALS, text, if_omitted=(len(bullets), Part.WARNINGS))
 
 
