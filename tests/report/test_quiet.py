@@ -10,7 +10,7 @@ from nyl.core.sentences import Sentence, command, commands_of
 from nyl.core.structs import replace
 from nyl.engine.commands.push_plans import PushPlan
 from nyl.engine.model.results import LEFT_OWNERSHIP_SET, Leaving, LeavingEffect, LeavingReason
-from nyl.engine.removal.leaving import leaving_warning
+from nyl.engine.removal.leaving_reports import leaving_warning
 from nyl.report.findings import worded_diagnostics
 from nyl.report.pushes import for_terminal, plan_chunks
 from nyl.report.quiet import quieted

@@ -23,7 +23,7 @@ from nyl.engine.model.selectors import select_environments
 from nyl.engine.planning.planner import plan
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal.leaving import leaving_warning
+from nyl.engine.removal.leaving_reports import leaving_warning
 from nyl.git.config import comparable_url
 from nyl.git.local_refs import known_default_branch
 from nyl.git.merges import fetch_merge_base, merge_commits

@@ -20,14 +20,14 @@ Besides the source commit, three commits matter:
     checkout          HEAD, which can be newer than the source commit, as in a rollback
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection
 
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
-from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.sources import as_squashed
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.checkout_declarations import enabled_in_checkout, retained_in_checkout
 from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.attempts import may_exist
@@ -35,10 +35,7 @@ from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, poli
 from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_tombstone, mark_retained
-from nyl.engine.rules.lineage import Lineage
 from nyl.engine.rules.spared_units import kept_warning
-from nyl.git.history import is_known_ancestor
-from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 
@@ -70,7 +67,9 @@ def check_removals(
                 warnings.append(kept_warning(prepared.name, name, prepared.source.commit, spared_since_commit))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
-    ledger.rolled_back = _enabled_in_checkout(workspace, prepared, leaving.values())
+    ledger.rolled_back = enabled_in_checkout(
+        workspace, prepared.environment, _source_or_snapshot_base(prepared), leaving.values()
+    )
     return tuple(warnings)
 
 
@@ -160,45 +159,3 @@ def _source_or_snapshot_base(prepared: PreparedEnvironment) -> str | None:
     """Return the source commit, or the commit that a snapshot of the working tree is based on."""
     source = prepared.source
     return source.snapshot.base if source.snapshot else source.commit
-
-
-def _enabled_in_checkout(
-    workspace: Workspace, prepared: PreparedEnvironment, documents: Iterable[DesiredUnit]
-) -> frozenset[str]:
-    """Return the leaving units that HEAD enables, if the source commit does not contain HEAD."""
-    head = workspace.head
-    source = _source_or_snapshot_base(prepared)
-    if head is None or source is None:
-        return frozenset()
-    # An outdated checkout still declares the units that the source commit removed on purpose.
-    if head == source or is_known_ancestor(workspace.repository, head, source):
-        return frozenset()
-    history = DeclarationHistory(workspace, prepared.environment)
-    enabled = set()
-    for document in documents:
-        declaration = history.selected(document.unit, head)
-        if declaration is not None and declaration.enabled:
-            enabled.add(declaration.name)
-    return frozenset(enabled)
-
-
-def retained_in_checkout(
-    workspace: Workspace, environment: Environment, source: str | None, documents: Iterable[DesiredUnit]
-) -> Iterator[str]:
-    """Yield the units whose newest declaration up to HEAD has Retain, unless the history of `source` has it too.
-
-    A Retain that is merged before a rollback must protect its unit, although the older commit cannot contain it.
-    """
-    head = workspace.head
-    if head is None or head == source:
-        return
-    history = DeclarationHistory(workspace, environment)
-    for document in documents:
-        lineage = history.lineage(document.unit, head) or Lineage()
-        for commit, declaration in lineage.newest.items():
-            if declaration.policy is not DeletionPolicy.RETAIN:
-                continue
-            # An outdated checkout may still have a Retain that the source commit's history removed on purpose.
-            if source is None or not history.inherited(document.unit, commit, source):
-                yield document.unit.name
-                break

@@ -24,7 +24,8 @@ from nyl.engine.prepare.protected_refs import confirm_reachable
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import allowed_tips, decide_source, newer_tips
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal.removal_checks import deployed_commit, retained_in_checkout
+from nyl.engine.removal.checkout_declarations import retained_in_checkout
+from nyl.engine.removal.removal_checks import deployed_commit
 from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.removal.twins import surviving_twins
 from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, policy_of, spared_since

@@ -35,7 +35,7 @@ from nyl.engine.execution.recreations import recreation_warnings
 from nyl.engine.execution.unit_warnings import condition_warnings, resolution_errors
 from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.model.stops import Cause
-from nyl.engine.removal.leaving import leaving_warning
+from nyl.engine.removal.leaving_reports import leaving_warning
 from nyl.engine.removal.rename_warnings import rename_warnings, with_rename_fixes
 from nyl.engine.removal.teardown_warnings import deletion_warnings
 from nyl.engine.resolution.former_units import skipped_scripts

@@ -23,7 +23,7 @@ from nyl.engine.execution.suspects import with_suspects
 from nyl.engine.execution.unit_reports import RunEnd, run_verdict, unit_order, why_not_started
 from nyl.engine.model.results import Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.removal.leaving import find_leaving, recorded_before
+from nyl.engine.removal.leaving_reports import find_leaving, recorded_before
 from nyl.engine.removal.teardown_reports import Deletions
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import DecisionStatus

@@ -15,9 +15,9 @@ from nyl.engine.removal.leaving import (
     keeps_resources,
     mark_leaving_units,
     may_be_recreated,
-    recorded_before,
     with_request,
 )
+from nyl.engine.removal.leaving_reports import recorded_before
 from nyl.engine.removal.teardown_results import as_recorded, driver_options, remaining_resources, teardown_checkpoint
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger, LookAlike

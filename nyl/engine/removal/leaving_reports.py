@@ -1,0 +1,97 @@
+"""List the units that leave an environment, and warn about them.
+
+Suppose that a commit deletes the declaration of `db`. `recorded_before` returns the units as they were before the run
+acted on that. `find_leaving` picks `db` from them, and `leaving_warning` says "prod no longer includes 1 unit".
+"""
+
+from collections.abc import Callable, Mapping, Set
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Clauses, Phrase, Sentence, command
+from nyl.core.text import counted
+from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
+from nyl.engine.removal.leaving import LifecycleChanges
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import (
+    LifecycleChange,
+)
+from nyl.state.model.documents import DesiredUnit, LifecycleState
+
+
+def recorded_before(ledger: Ledger, changes: LifecycleChanges) -> Mapping[str, DesiredUnit]:
+    """Return the desired documents for `find_leaving`: with the results of dead runs, but without this run's marks."""
+    changed_by_dead_runs = ledger.takeover.touched
+    torn_down_by_dead_runs = ledger.takeover.removed & ledger.dropped
+    documents = dict(ledger.snapshot.desired)
+    newly_leaving = changes.having(LifecycleChange.LEFT)
+    # The snapshot lacks the changes of dead runs. It can also be outdated for a newly leaving unit: if a hotfix lacked
+    # the unit, the snapshot has a tombstone, which `find_leaving` would skip. In `changes.before`, it is active.
+    for name in changed_by_dead_runs.union(newly_leaving):
+        document = changes.before.get(name) or ledger.desired_of(name)
+        if document is not None:
+            documents[name] = document
+    for name in torn_down_by_dead_runs:
+        documents.pop(name, None)
+    return documents
+
+
+def find_leaving(
+    desired: Mapping[str, DesiredUnit],
+    owned: Set[str],
+    why: Callable[[str], LeavingReason],
+    effect: Callable[[DesiredUnit], LeavingEffect],
+) -> tuple[Leaving, ...]:
+    """Return the recorded units that leave the ownership set, sorted by name.
+
+    Tombstones, held units, and units that never ran or are already torn down are excluded.
+    """
+    leaving = []
+    for name, document in sorted(desired.items()):
+        if name in owned or document.unit.uid is None:
+            continue
+        if document.lifecycle in (LifecycleState.ACTIVE, LifecycleState.DELETING):
+            leaving.append(Leaving(name, why(name), effect(document)))
+    return tuple(leaving)
+
+
+def leaving_warning(
+    environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit] | None = None
+) -> Diagnostic:
+    """Build the NYL-PLAN-UNITS-LEAVING warning. The documents in `recorded` show which teardowns were requested."""
+    names = ", ".join(f"{entry.unit} ({entry.why})" for entry in leaving)
+    count = Phrase(
+        f"{len(leaving)} unit(s) leave the ownership set of {environment}",
+        for_people=f"{environment} no longer includes {counted(len(leaving), 'unit')}",
+    )
+    return Diagnostic(
+        Code.PLAN_UNITS_LEAVING,
+        Sentence(count, f": {names}"),
+        _leaving_fix(environment, leaving, recorded or {}),
+        Severity.WARNING,
+        environment=environment,
+    )
+
+
+def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit]) -> str:
+    """Advise restoring the units. That would not cancel a requested teardown, so advise finishing those instead."""
+    documents = [recorded[entry.unit] for entry in leaving if entry.unit in recorded]
+    requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
+    units = "other units" if requested else "units"
+    restore_advice = f"restore the {units} in source or in the unitSelector's labels if they should stay"
+    option_advice = "pass --fail-on-leaving to plan to make removals fail a pipeline"
+    # The wording for people omits --fail-on-leaving, because they mostly see this warning after passing that option.
+    for_people = (
+        f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
+    )
+    restore = Sentence(Phrase(f"{restore_advice}; {option_advice}", for_people=for_people))
+    if not requested:
+        return restore
+    finish = Sentence(
+        f"the teardown of {', '.join(requested)} was requested, so run ",
+        command("reconcile", environment),
+        " to finish it if it is still pending",
+    )
+    if len(requested) == len(leaving):
+        return finish
+    return Clauses(finish, restore)
