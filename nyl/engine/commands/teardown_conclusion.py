@@ -19,8 +19,9 @@ from nyl.engine.execution.records import RunFacts, audit_details
 from nyl.engine.execution.unit_reports import imported_report, why_not_started
 from nyl.engine.execution.unit_warnings import condition_warnings
 from nyl.engine.model.results import EnvironmentReport, Result, UnitReport
+from nyl.engine.removal.deletions import Deletions
 from nyl.engine.removal.rename_warnings import moved_warning
-from nyl.engine.removal.teardown_reports import Deletions
+from nyl.engine.removal.teardown_reports import run_rows
 from nyl.engine.removal.teardown_warnings import deletion_warnings
 from nyl.engine.rules.holds import DeclaredKinds
 from nyl.engine.rules.ledger import Ledger, consumed_refs, imported_record
@@ -56,7 +57,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     @cached_property
     def units(self) -> tuple[UnitReport, ...]:
         """The reports of the named units and of those that a dead run changed. Started teardowns come first."""
-        results = self.deletions.results(why_not_started(self.outcome))
+        results = run_rows(self.deletions, why_not_started(self.outcome))
         reports = {name: _ok_if_held(report) for name, report in results.items() if name in self.named}
         for name in sorted(self.ledger.takeover.touched - reports.keys()):
             reports[name] = self._dead_run_report(name)

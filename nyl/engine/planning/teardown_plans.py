@@ -32,8 +32,8 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.deletions import Deletions
 from nyl.engine.removal.planned_deletions import planned_deletions
-from nyl.engine.removal.teardown_reports import Deletions
 from nyl.engine.removal.teardown_requests import (
     apply_protections,
     request_teardown,

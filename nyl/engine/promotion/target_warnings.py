@@ -20,10 +20,7 @@ from nyl.state.model.snapshot import StateSnapshot
 def undone_hotfix_warnings(
     workspace: Workspace, environment: Environment, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
-    """Warn if deploying the promotion undoes a hotfix, which is a commit that was deployed with --source.
-
-    This is only advice, so an error does not prevent the promotion.
-    """
+    """Warn if deploying the promotion undoes a hotfix, which is a commit that was deployed with --source."""
     source_override = snapshot.environment_record.override if snapshot.environment_record else None
     if source_override is None:
         return ()
@@ -38,7 +35,7 @@ def undone_hotfix_warnings(
 def rotated_secret_warnings(
     workspace: Workspace, environment: Environment, snapshot: StateSnapshot
 ) -> list[Diagnostic]:
-    """Warn about the target's rotated secrets. They are only advice, so an error does not prevent the promotion."""
+    """Warn about the target's rotated secrets."""
     if not workspace.config.secrets.uses_sops:
         return []
     with suppress(NylError):

@@ -37,10 +37,7 @@ def enabled_in_checkout(
 def retained_in_checkout(
     workspace: Workspace, environment: Environment, source: str | None, documents: Iterable[DesiredUnit]
 ) -> Iterator[str]:
-    """Yield the units whose newest declaration up to HEAD has Retain, unless the history of `source` has it too.
-
-    A Retain that is merged before a rollback must protect its unit, although the older commit cannot contain it.
-    """
+    """Yield the units whose newest declaration up to HEAD has a Retain that `source` never had."""
     head = workspace.head
     if head is None or head == source:
         return
@@ -50,7 +47,7 @@ def retained_in_checkout(
         for commit, declaration in lineage.newest.items():
             if declaration.policy is not DeletionPolicy.RETAIN:
                 continue
-            # An outdated checkout may still have a Retain that the source commit's history removed on purpose.
+            # If `source` has inherited this Retain, its own history decides. It may have removed the Retain on purpose.
             if source is None or not history.inherited(document.unit, commit, source):
                 yield document.unit.name
                 break

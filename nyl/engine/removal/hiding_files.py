@@ -2,18 +2,16 @@
 
 Suppose that a commit encrypts `db.yaml`. nyl no longer finds `db`, but must not tear it down. `HidingFiles.find` yields
 each `Unreadable` file that may still declare the unit, or a *group*: an EnvironmentGroup that selects or enables it.
+Such a file is *skipped* as invalid, *encoded* by encryption or a Git filter, or a *link*: a symlink or a submodule.
 
-| The file is | Because it is | Found with |
-| --- | --- | --- |
-| *Skipped* | Invalid, so that nyl ignored it | `project.unreadable` |
-| *Encoded* | Encrypted or filtered by Git, and changed enough to hold the unit | `CommitFiles.encoded_since` |
-| | Filtered, and its decoded text mentions the unit | `CommitFiles.filtered_declarations` |
-| A *link* | A symlink or a submodule | `CommitFiles.links` |
+Most projects have unrelated secrets and links, so the search concentrates on the files that have changed:
 
-The unit's `Lineage` says where to look. If commit A declares `db` and its child B deletes it, `newest` is
-`{A: declaration}` and `removals` is `[(A, B)]`. Two more commits come from nyl's state. The *deployed commit* is that
-of the environment's last reconcile. The unit's *recorded commit* is the one that last changed this unit, and can be
-much older. A parameter `before` has the files of an earlier commit.
+    A  declares `db` in `db.yaml`
+    B  deletes `db.yaml`, and adds an encrypted `units.yaml`
+    C  is the current commit, whose files are searched
+
+The unit's `Lineage` describes this history. `newest` has the last declaration on each merged branch, here
+`{A: declaration}`. If C itself declares `db`, it has only C. `removals` has the pair `(A, B)`.
 """
 
 import posixpath
@@ -33,7 +31,7 @@ _GROUP = "EnvironmentGroup"
 
 
 class HidingFiles:
-    """Searches the files of `commit`. `deployed` is the deployed commit."""
+    """Searches the files of `commit`. `deployed` is the commit of the environment's last reconcile."""
 
     def __init__(
         self,
@@ -49,8 +47,8 @@ class HidingFiles:
         self._files_at = files_at
         self._commit = commit
         self._deployed = deployed
-        self._files = files_at(commit)
-        self._documents_behind = cache(lambda link: documents_behind(link, self._files.project, workspace.root))
+        self._current_files = files_at(commit)
+        self._documents_behind = cache(lambda link: documents_behind(link, self._current_files.project, workspace.root))
 
     def find(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the unreadable files that may explain why a unit seems to be deleted, deselected or disabled."""
@@ -63,7 +61,7 @@ class HidingFiles:
             yield from self._files_hiding_groups(document)
         else:  # it is selected, but may be disabled
             yield from self._invalid_group_documents()
-            # The values of a group can only enable a unit through a template.
+            # Any invalid group counts. A hidden one matters only if a template could read its values to enable `db`.
             if declaration.templated:
                 yield from self._files_hiding_groups(document)
 
@@ -71,14 +69,14 @@ class HidingFiles:
         """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
         unit = document.unit
         # `foreign=True` includes the documents of other API groups, whose driver may be missing.
-        for skipped in self._files.project.unreadable(foreign=True):
+        for skipped in self._current_files.project.unreadable(foreign=True):
             if self._may_declare(skipped, unit):
                 yield skipped
         if lineage.newest:
             yield from self._last_files_and_destinations(unit, lineage)
         else:
             yield from self._possible_files_without_history(document)
-        yield from self._files.filtered_declarations(unit.kind, unit.name)
+        yield from self._current_files.filtered_declarations(unit.kind, unit.name)
 
     def _last_files_and_destinations(self, unit: UnitIdentity, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the unreadable files that last declared a unit, and those that its declaration may have moved into."""
@@ -87,18 +85,19 @@ class HidingFiles:
         for declaring_commit, removing_commit in lineage.removals:
             last = lineage.newest[declaring_commit]
             before = self._files_at(declaring_commit)
-            yield from self._encoded_destinations(unit, last, before, after=self._files_at(removing_commit))
+            yield from self._encoded_at_removal(unit, last, before, after=self._files_at(removing_commit))
+            yield from self._encoded_under_same_name(unit, last)
             yield from self._linked_destinations(unit, last, before)
 
     def _possible_files_without_history(self, document: DesiredUnit) -> Iterator[Unreadable]:
         """Yield the files that may declare a unit which the history lacks, as after a rollback or a force push."""
         unit = document.unit
-        recorded_commit = document.source_commit
+        recorded_commit = document.source_commit  # the commit that last changed this unit in nyl's state
         declaration = self._recorded_declaration(document)
         if declaration is None:
             # Nothing shows where the unit was declared, so any file that nyl cannot read may hold it.
-            yield from self._files.encoded_since(None, unit.kind, unit.name)
-            for link in self._files.links:
+            yield from self._current_files.encoded_since(None, unit.kind, unit.name)
+            for link in self._current_files.links:
                 declares = self._link_declares(link, unit)
                 if declares or declares is None:  # None if the link's content is unavailable
                     yield link
@@ -109,30 +108,30 @@ class HidingFiles:
         removals = () if is_rollback else ((recorded_commit, self._commit),)
         yield from self._last_files_and_destinations(unit, Lineage({recorded_commit: declaration}, removals))
 
-    def _encoded_destinations(
+    def _encoded_at_removal(
         self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
     ) -> Iterator[Unreadable]:
-        """Yield the encoded files that may hold a declaration which disappeared between two commits."""
-        # For example, one commit deletes `db.yaml` and adds an encrypted `units.yaml`. The search starts only if such a
-        # file appeared or grew between these commits. Otherwise each new secret would stop a teardown.
+        """Yield the encoded files that a declaration may have moved into between A (`before`) and B (`after`)."""
+        # `encoded_since` yields the encoded files that appeared or grew. Require one in B itself, like `units.yaml`.
+        # Otherwise, each secret that was added later would stop the teardown.
         if any(after.encoded_since(before, unit.kind, last.name)):
-            # Later commits may have renamed, decoded or deleted those files.
-            yield from self._files.encoded_since(before, unit.kind, last.name)
+            # C may have renamed, decoded or deleted `units.yaml`, so report the files as they are now.
+            yield from self._current_files.encoded_since(before, unit.kind, last.name)
 
-        # The check above misses a `db.yaml` that one commit deletes and a later one adds again, encrypted. Look for
-        # encoded files with that name that have appeared or grown since the deployed commit.
-        files_with_same_name = self._files.namesakes(last.file)  # encoded files, in any directory
+    def _encoded_under_same_name(self, unit: UnitIdentity, last: Declaration) -> Iterator[Unreadable]:
+        """Yield an encoded `db.yaml` that appeared or grew since the last reconcile, as when C restores the file."""
+        files_with_same_name = self._current_files.namesakes(last.file)  # encoded files, in any directory
         if not files_with_same_name:
             return
         if self._deployed is None or not self._history.has_commit(self._deployed):
             return
-        for encoded in self._files.encoded_since(self._files_at(self._deployed), unit.kind, last.name):
+        for encoded in self._current_files.encoded_since(self._files_at(self._deployed), unit.kind, last.name):
             if encoded.location.file in files_with_same_name:
                 yield encoded
 
     def _linked_destinations(self, unit: UnitIdentity, last: Declaration, before: CommitFiles) -> Iterator[Unreadable]:
         """Yield the links that a declaration may have moved behind since `before`."""
-        for link in self._files.links:
+        for link in self._current_files.links:
             declares = self._link_declares(link, unit)
             if declares is None:  # the link's content is unavailable
                 is_possible = self._may_replace_file(link, last.file, before)
@@ -147,7 +146,7 @@ class HidingFiles:
         # A link that existed before replaced nothing. Otherwise, a submodule that CI lacks would stop every teardown.
         if path in before.listing:
             return False
-        is_directory_gone = not any(self._files.listing.under(posixpath.dirname(file)))
+        is_directory_gone = not any(self._current_files.listing.under(posixpath.dirname(file)))
         is_named_like_resource_file = path.endswith(SUFFIXES)
         return is_named_like_resource_file or is_directory_gone
 
@@ -157,7 +156,7 @@ class HidingFiles:
         if link.cause is UnreadableCause.SYMLINK:
             return True
         path = link.location.file
-        return before.listing.find(path) != self._files.listing[path]
+        return before.listing.find(path) != self._current_files.listing[path]
 
     def _link_declares(self, link: Unreadable, unit: UnitIdentity) -> bool | None:
         """Return whether a document behind a link may declare the unit, or None if the content is unavailable."""
@@ -167,20 +166,21 @@ class HidingFiles:
         return any(self._may_declare(document, unit) for document in documents)
 
     def _unreadable_recorded_file(self, document: DesiredUnit, deselected: Declaration) -> Iterator[Unreadable]:
-        """Yield the file that declared a deselected unit in its recorded commit, if that file is now unreadable."""
+        """Yield the file from which a deselected unit was deployed, if that file is now unreadable."""
         recorded = self._recorded_declaration(document)
         if recorded is None or recorded.file == deselected.file:
             return
-        # The deselected document may be another environment's new unit, while this one is still in its old file.
+        # Suppose that `prod/db.yaml` is now encrypted, and `dev/db.yaml` declares another `db` for dev. nyl sees only
+        # the second file, so prod seems to have deselected its unit.
         yield from self._if_unreadable(recorded.file, before=self._files_at(document.source_commit))
 
     def _invalid_group_documents(self) -> Iterator[Unreadable]:
-        for skipped in self._files.project.unreadable():
+        for skipped in self._current_files.project.unreadable():
             if _GROUP in skipped.kinds:
                 yield skipped
 
     def _files_hiding_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
-        """Yield the unreadable files that may declare a group of the deployed commit or of the recorded commit."""
+        """Yield the unreadable files that may declare a group of the last reconcile, or of the unit's last change."""
         for commit in dict.fromkeys((self._deployed, document.source_commit)):
             if commit is not None and self._history.has_commit(commit):
                 yield from self._files_hiding_groups_of(self._files_at(commit))
@@ -193,27 +193,27 @@ class HidingFiles:
         environment = before.project.environments.get(self._environment.name, self._environment)
         for name, group in before.project.groups.items():
             has_applied = group.match_labels.items() <= environment.labels.items()
-            is_still_readable = name in self._files.project.groups
+            is_still_readable = name in self._current_files.project.groups
             if is_still_readable or not has_applied:
                 continue
             for skipped in self._invalid_group_documents():
                 if name in skipped.names:
                     yield skipped
             yield from self._if_unreadable(group.location.file, before)
-            yield from self._files.filtered_declarations(_GROUP, name)
-            # The group may have moved into a newly encoded file. Skip this search for the recorded commit, which can be
-            # much older: every secret that was added since would stop the teardown.
+            yield from self._current_files.filtered_declarations(_GROUP, name)
+            # The group may have moved into a newly encoded file. Skip this search for the unit's last change, which can
+            # be much older: every secret that was added since would stop the teardown.
             if before.commit == self._deployed:
-                yield from self._files.encoded_since(before, _GROUP, name)
+                yield from self._current_files.encoded_since(before, _GROUP, name)
 
     def _if_unreadable(self, file: str, before: CommitFiles) -> Iterator[Unreadable]:
         """Yield a file that had a declaration in `before`, if the file has become invalid, encoded or a link since."""
-        unreadable = self._files.unreadable(file, before)
+        unreadable = self._current_files.unreadable(file, before)
         if unreadable is not None:
             yield unreadable
 
     def _recorded_declaration(self, document: DesiredUnit) -> Declaration | None:
-        """Return the unit's declaration in its recorded commit, if that is available."""
+        """Return the unit's declaration in the commit that last changed it in nyl's state, if that is available."""
         if not self._history.has_commit(document.source_commit):
             return None
         return self._history.selected(document.unit, document.source_commit)

@@ -1,21 +1,12 @@
-"""Mark the units that leave an environment as deleting, and find the marked ones.
+"""Mark the units that leave an environment for deletion, and classify the marked ones.
 
 Suppose that a commit deletes the declaration of `db`. Its `deletionPolicy` and its driver determine the *effect* of
-leaving: `db` is torn down, retained as a tombstone, or released. A run uses this module in this order:
+leaving: `db` is torn down, retained as a tombstone, or released. `mark_leaving_units` records that in the field
+`deletion` of its desired document, and puts the document into `ledger.desired`, the run's changes to the state.
+`nyl teardown` marks a unit with `with_request` instead, even if it is still declared.
 
-1. `mark_leaving_units` sets the field `deletion` in the desired document of `db`, and puts that into `ledger.desired`.
-   For `nyl teardown`, `with_request` builds the marked document instead.
-2. `is_outside` selects the units whose deletion `teardowns.py` decides on.
-3. `find_leaving` lists the units that plans and reports show as leaving.
-
-| A deployed unit that is | `is_outside` | `find_leaving` |
-| --- | --- | --- |
-| No longer selected | Yes | Yes |
-| No longer selected, but held | Yes | No |
-| Still selected, but marked by `nyl teardown` or a change of its kind | Yes | No |
-| A tombstone | No | No |
-
-`owned` is the ownership set, and `kinds` knows each recorded unit's driver and newest deletion policy.
+`owned` maps the units that the environment selects to their kinds. `kinds` determines a unit's effect. It asks the
+unit's driver, and prefers the deletion policies in `kinds.policies`, which are newer than those in the state.
 """
 
 from collections.abc import Mapping, Set
@@ -109,14 +100,11 @@ def undo_marks(ledger: Ledger, changes: LifecycleChanges, kept: Set[str]) -> Non
 
 
 def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKinds) -> DesiredUnit:
-    """Give a leaving unit the newest deletion policy that this run has seen, and store that in the ledger.
-
-    A held unit is returned unchanged.
-    """
+    """Give a leaving unit its newest deletion policy, unless it is held. Writes `ledger` and `kinds.policies`."""
     name = document.unit.name
     uid = document.unit.uid
-    # Suppose that this run has given the unit Retain in `ledger.desired`, while the state still says Teardown.
-    # `undo_marks` would discard that change, so remember the policy in `kinds` too.
+    # The state may say Teardown, while this run has found a newer Retain and written it to `ledger.desired`.
+    # `undo_marks` would discard that document. `kinds.policies` survives it, so the next marking finds the Retain.
     if uid is not None and name in ledger.desired:
         kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
     updated = kinds.with_policy(document)
@@ -154,19 +142,19 @@ def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
 def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: RecordedKinds) -> DesiredUnit:
     """Return a unit's document with a *request*: the record that a person ran `nyl teardown`, with its options.
 
-    A unit that has a successor (see `_successor_address`) is marked as deleting, but gets no request.
+    If a unit that stays has the same resources, the document is marked as deleting, but gets no request.
     """
     recorded = ledger.desired_of(name)
     assert recorded is not None
     document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
     # For a unit that is already marked, `leaving_effect` would repeat that decision. Decide afresh, without the mark.
     effect = kinds.leaving_effect(replace(document, deletion=None))
-    # Under `nyl teardown --all`, a look-alike is always a unit that stays and has the same resources.
+    # No check of `shares_resources` is needed: the look-alikes of `nyl teardown --all` always share them, and stay.
     successor = ledger.look_alikes.get(name)
     if successor is None:
         return with_teardown_request(document, intent, effect)
-    # A requested teardown proceeds even if the unit has a successor, and would destroy the resources of both. The unit
-    # is therefore only marked as deleting, as if the source had removed it.
+    # With a request, the teardown would proceed and destroy the resources of both units. Mark the unit as if the
+    # source had removed it instead, so that its successor stops the teardown.
     transition = decide_lifecycle(document, declared_kind=None, effect=effect)
     transition = with_successor(transition, successor.address)
     return transition.document or document
@@ -175,8 +163,8 @@ def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: Recor
 # Classify a recorded unit
 
 
-def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
-    """Return whether a unit is leaving: it is being deleted, or would be if it were not held."""
+def is_marked_for_deletion(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
+    """Return whether a deployed unit is marked for deletion, or would be if it were not held."""
     unit = document.unit
     # A unit without a uid has never run, or was torn down.
     if unit.uid is None or is_tombstone(document):
@@ -201,13 +189,13 @@ def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: Re
         return True
     if stored is None or not is_tombstone(stored):
         return False
-    return not keeps_only_receipt(stored, kinds)
+    return not keeps_only_receipt(stored, kinds)  # A tombstone without resources has nothing to keep.
 
 
 def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
-    """Return whether a unit is a tombstone with neither Retain nor a teardown, and therefore protects no producer.
+    """Return whether a unit is a tombstone without resources to keep: it has neither Retain nor a teardown.
 
-    Such a unit is normally released. It becomes a tombstone, and so keeps its receipt, in two cases:
+    Such a unit, like an image build, is normally released. It becomes a tombstone that keeps its receipt in two cases:
 
     * A hotfix branched off before the unit was added, and therefore lacks it without having removed it.
     * It has `forwardOnly`, which needs the receipt to prevent an older version from running.

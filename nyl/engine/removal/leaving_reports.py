@@ -25,8 +25,8 @@ def recorded_before(ledger: Ledger, changes: LifecycleChanges) -> Mapping[str, D
     torn_down_by_dead_runs = ledger.takeover.removed & ledger.dropped
     documents = dict(ledger.snapshot.desired)
     newly_leaving = changes.having(LifecycleChange.LEFT)
-    # The snapshot lacks the changes of dead runs. It can also be outdated for a newly leaving unit: if a hotfix lacked
-    # the unit, the snapshot has a tombstone, which `find_leaving` would skip. In `changes.before`, it is active.
+    # The snapshot lacks the changes of dead runs. It can also have a tombstone for `db`, if a hotfix lacked that unit.
+    # If this run's commit really removes `db`, `check_removals` has made it active again, as `changes.before` shows.
     for name in changed_by_dead_runs.union(newly_leaving):
         document = changes.before.get(name) or ledger.desired_of(name)
         if document is not None:

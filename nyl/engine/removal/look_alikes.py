@@ -3,10 +3,10 @@
 Suppose that a commit renames `db` to `database` without `movedFrom`. Tearing down `db` would destroy the resources of
 `database`. `find_look_alikes` takes the first match from this table:
 
-| The declared unit | `shares_resources`, which stops the teardown |
+| The declared unit | Does it stop the teardown (`shares_resources`)? |
 | --- | --- |
 | Is the *successor*: the match that an earlier run stored in the `deletion` of `db` | Yes |
-| Has a `movedFrom` that matches no record, and the Git history is unavailable | Yes |
+| Has a `movedFrom` that matches no record, and the Git history is unavailable | Yes, as it may be `db` renamed twice |
 | Has an equal spec | Yes, unless the spec reads `NYL_UNIT` |
 | Differs in one field, and is not a script | No, so it only causes a warning |
 """
@@ -150,7 +150,8 @@ def _successor_name(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> s
     """Return the successor that an earlier run found, or else a former name that is declared again."""
     if leaving.deletion and leaving.deletion.successor:
         return leaving.deletion.successor
-    # If `old` was renamed to `db` and back, earlier nyl versions recorded `old` as a new unit, and `db` as leaving.
+    # Suppose that `db` has `movedFrom: old`, and a revert declares `old` again. Earlier nyl versions recorded `old` as
+    # a new unit and `db` as leaving, although both have the same resources.
     return next((old for old in moved_from(leaving.spec) if old in units), None)
 
 

@@ -1,8 +1,14 @@
-"""Build the rows of `nyl plan` for the units outside the ownership set.
+"""Build the rows of `nyl plan` for removed units.
 
-Suppose that a commit removes `db`. Its row has the action TEARDOWN, and the detail "needs --allow-teardown".
-`planned_deletions` builds such rows from each leaving unit's `TeardownDecision`. `planned_rest` adds the units that
-need no decision, such as tombstones. A row's `Stop` says why a reconcile without options would not proceed.
+Suppose that a commit removes `db`. A dry run makes a `TeardownDecision` for it, which becomes this row:
+
+    action   TEARDOWN                   what a reconcile with --allow-teardown would do
+    reason   why `db` has left
+    detail   "needs --allow-teardown"
+    stop     TEARDOWN_NOT_ALLOWED       why a reconcile without options would not do it
+
+A tombstone needs no decision, nor does a unit that was removed while it was not deployed. Their rows come from
+`planned_without_decision`.
 """
 
 from collections.abc import Mapping
@@ -12,7 +18,8 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.model.unit_graph import are_local
-from nyl.engine.removal.teardown_reports import NEVER_RAN, Deletions
+from nyl.engine.removal.deletions import Deletions
+from nyl.engine.removal.teardown_reports import NEVER_RAN, decided_row, undecided_row
 from nyl.engine.rules.approvals import approve_option
 from nyl.engine.rules.exec_repairs import effective_policy, repair_of
 from nyl.engine.rules.lifecycle import is_in_progress, is_requested_or_started
@@ -27,8 +34,7 @@ from nyl.engine.rules.teardown import (
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 
-# A plan's action follows from the unit's deletion policy, unless its status overrides that. With HAS_PRODUCERS, the
-# unit keeps its resources, and stays recorded so that the units that it uses are not torn down.
+# A row's action follows from the effect of the unit's deletion policy, unless its decision's status overrides that.
 _ACTIONS_BY_EFFECT = {
     LeavingEffect.TEARDOWN: Action.TEARDOWN,
     LeavingEffect.RETAIN: Action.RETAIN,
@@ -38,38 +44,38 @@ _ACTIONS_BY_STATUS = {
     TeardownStatus.FAILED: Action.BLOCKED,
     TeardownStatus.UNCERTAIN: Action.BLOCKED,
     TeardownStatus.HELD: Action.HELD,
+    # `nyl teardown --all` gives this status to a unit with Retain that uses other units, and keeps its resources.
     TeardownStatus.HAS_PRODUCERS: Action.RETAIN,
 }
 
 
 def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
-    """Return the actions of a reconcile with --allow-teardown, in teardown order."""
+    """Return the rows of the units with a teardown decision, in teardown order. `leaving` says why each has left."""
     rows = {name: _planned_deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
-    # A unit that only waits for consumers which the same run deletes is not stopped.
+    # `db` waits for its consumer `app` to go first. That is no stop if the same run deletes `app`.
     for name in queued_deletions(deletions.record.decisions) & rows.keys():
         if rows[name].cause is Cause.LEAVING_CONSUMER:
             rows[name] = replace(rows[name], stop=None)
     return rows
 
 
-def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
-    """Return the actions of the units that left while they were not deployed, and of those that stay recorded."""
-    reports = {}
-    for name in deletions.let_go():
+def planned_without_decision(deletions: Deletions) -> dict[str, UnitReport]:
+    """Return the rows of tombstones, and of the removed units that are not deployed."""
+    rows = {}
+    for name in deletions.left_undeployed():
         detail = "it is not deployed, so only its state file is deleted"
-        reports[name] = UnitReport(name, deletions.kind_of(name), Action.RELEASE, detail=detail)
-    for name, document in deletions.kept():
-        if name in deletions.spared:  # a hotfix, for example, lacks the unit without having removed it
-            action = Action.RETAIN
-            reason = "the source commit lacks it"
+        rows[name] = UnitReport(name, deletions.kind_of(name), Action.RELEASE, detail=detail)
+    for name, document in deletions.tombstones_and_holds():
+        # A hotfix that branched off before `db` was added has not removed it, so the run makes it a tombstone.
+        if name in deletions.spared:
+            action, reason = Action.RETAIN, "the source commit lacks it"
         elif document.lifecycle is LifecycleState.HELD:
-            action = Action.HELD
-            reason = ""
+            action, reason = Action.HELD, ""
         else:
-            action = Action.NONE
-            reason = "retained"
-        reports[name] = replace(deletions.recorded_report(name, action), reason=reason)
-    return reports
+            action, reason = Action.NONE, "retained"
+        row = undecided_row(deletions, name, action, is_held=action is Action.HELD)
+        rows[name] = replace(row, reason=reason)
+    return rows
 
 
 def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
@@ -77,15 +83,16 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     document = deletions.record.documents[name]
     effect = deletions.record.effects[name]
     action = _ACTIONS_BY_STATUS.get(decision.status, _ACTIONS_BY_EFFECT[effect])
-    detail = _planned_detail(deletions, name, action)
-    report = replace(deletions.recorded_report(name, action, detail), reason=_deletion_reason(document, leaving))
-    # The action assumes --allow-teardown, but the stop describes a reconcile without it. It therefore names the missing
-    # option, unless this teardown or a consumer's has started and is still waiting (TEARDOWN_WAIT).
+    row = decided_row(deletions, name, action, _planned_detail(deletions, name, action))
+    row = replace(row, reason=_deletion_reason(document, leaving))
+    # If this teardown or a consumer's has started and is still waiting, that wait remains the row's stop.
+    if row.cause is Cause.TEARDOWN_WAIT:
+        return row
     needed_options = decision.grant
     needs_allow_teardown = needed_options is not None and needed_options.teardown
-    if needs_allow_teardown and report.cause is not Cause.TEARDOWN_WAIT:
-        return replace(report, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=needed_options))
-    return report
+    if needs_allow_teardown:
+        return replace(row, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=needed_options))
+    return row
 
 
 def _planned_detail(deletions: Deletions, name: str, action: Action) -> str:
@@ -95,17 +102,18 @@ def _planned_detail(deletions: Deletions, name: str, action: Action) -> str:
     detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
     if action is Action.BLOCKED:
         detail = f"{decision.status.value}, waits for an operator: {detail}"
-    if name in deletions.record.unused:
+    if deletions.never_ran(name):
         detail = NEVER_RAN
-    is_torn_down_although_declared = deletions.overrides_declaration(name)
-    if is_torn_down_although_declared and how_to_keep(document) not in clauses_of(detail):
+    # Restoring the declaration of `db` does not cancel a started or requested teardown, so name the command that does.
+    if deletions.is_torn_down_although_declared(name) and how_to_keep(document) not in clauses_of(detail):
         return Clauses(detail, how_to_keep(document))
     return detail
 
 
 def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
     """Describe the options that a teardown needs in order to start, as in "needs --allow-teardown", or return ''."""
-    # UNREADY needs --allow-incomplete, and HAS_DEPENDENTS may need --allow-dependents.
+    # An UNREADY teardown would leave resources behind, and needs --allow-incomplete. With HAS_DEPENDENTS, a consumer
+    # of the unit stays, which may need --allow-dependents.
     if decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY, TeardownStatus.HAS_DEPENDENTS):
         return ""
     # No option overrides a newer commit that may still need the unit.
@@ -135,7 +143,7 @@ def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> li
 
 def _approve_options(document: DesiredUnit, observed: ObservedUnit | None) -> list[str]:
     policy = effective_policy(approval_policy(document.resolved_spec), observed)
-    # A started teardown needs no new approval, unless `nyl exec` has repaired the unit since.
+    # A started teardown needs no new approval, unless a person has since run a repair with `nyl exec`.
     keeps_its_approval = is_in_progress(document) and repair_of(observed) is None
     if not policy or keeps_its_approval:
         return []
@@ -166,4 +174,5 @@ def _deletion_reason(document: DesiredUnit, leaving: Leaving | None) -> str:
     if document.deletion is None:
         return ""
     reason = document.deletion.reason
-    return Clauses(replace(teardown_trigger(reason), text=f"deleted ({reason})"))
+    in_words = teardown_trigger(reason).for_people  # such as "its teardown was requested"
+    return Clauses(Phrase(f"deleted ({reason})", for_people=in_words))

@@ -13,11 +13,8 @@ Suppose that `db` is in nyl's state, but missing from the source commit. Its aut
 
 A spared unit becomes a tombstone with an unchanged policy, until a commit declares or removes it.
 
-Besides the source commit, three commits matter:
-
-    deployed commit   the source commit of the environment's last reconcile
-    recorded commit   `document.source_commit`, from which one unit was last changed
-    checkout          HEAD, which can be newer than the source commit, as in a rollback
+Two commits from nyl's state matter. The *deployed commit* is that of the environment's last reconcile. A unit's
+*declaring commit* is the last deployed one that is known to have declared it.
 """
 
 from collections.abc import Collection
@@ -43,12 +40,12 @@ from nyl.state.model.documents import DesiredUnit, LifecycleState
 def check_removals(
     prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, forks: Forks | None = None
 ) -> tuple[Diagnostic, ...]:
-    """Give each leaving unit in the ledger the deletion policy of its newest declaration.
+    """Update the leaving units in `ledger.desired`, and return the warnings about the spared ones.
 
-    `forks` determines whether the source commit is a hotfix or a rollback. If it is given, this also spares units, and
-    returns the warnings about them. `ledger.rolled_back` receives the units that leave only because of a rollback, and
-    that the checkout still declares. Raises the errors of `deletion_policies`.
+    `forks` determines whether the source commit is a hotfix or a rollback. nyl always passes it, and spares no unit
+    without it. Raises the errors of `deletion_policies`.
     """
+    recorded = ledger.recorded
     leaving = _leaving_units(prepared, ledger, forks)
     if not leaving:
         return ()
@@ -57,19 +54,19 @@ def check_removals(
     warnings = []
     for name, document in leaving.items():
         updated = kinds.with_policy(document, policies[name])
-        if forks is not None and (
-            spared_since_commit := _declaring_commit_if_spared(prepared, ledger, forks, kinds, updated)
-        ):
-            updated = mark_retained(updated, spared_since_commit)  # makes it a tombstone
+        was_spared_before = is_tombstone(recorded[name])  # It leaves now because this commit has really removed it.
+        if forks is not None and not was_spared_before and _should_spare(prepared, ledger, forks, kinds, updated):
+            declaring_commit = _declaring_commit(ledger, updated)
+            updated = mark_retained(updated, spared_since=declaring_commit)  # makes it a tombstone
             # Skip the warning if the unit has no teardown, because the user then has nothing to decide. Also skip it if
             # the source commit declares the name with another kind, because nyl then releases the tombstone at once.
             if kinds.tears_down(document) and name not in prepared.kinds:
-                warnings.append(kept_warning(prepared.name, name, prepared.source.commit, spared_since_commit))
+                warnings.append(kept_warning(prepared.name, name, prepared.source.commit, declaring_commit))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
-    ledger.rolled_back = enabled_in_checkout(
-        workspace, prepared.environment, _source_or_snapshot_base(prepared), leaving.values()
-    )
+    # Later advice must not ask the user to restore a unit that leaves only because of a rollback.
+    source = _source_or_snapshot_base(prepared)
+    ledger.rolled_back = enabled_in_checkout(workspace, prepared.environment, source, leaving.values())
     return tuple(warnings)
 
 
@@ -83,12 +80,12 @@ def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks |
         # The policy is final once a teardown is requested or has started, and for a tombstone that is not spared.
         if not can_change_policy(document):
             continue
-        spared_since_commit = spared_since(document)
-        if spared_since_commit is None:
+        declaring_commit = spared_since(document)  # None unless an earlier run spared the unit
+        if declaring_commit is None:
             leaving[name] = document
-        elif forks is not None and forks.removes(document, spared_since_commit):
-            # An earlier run spared the unit. This commit descends from the one that declared it, or its own branch has
-            # removed it. The unit therefore leaves like an active one.
+        elif forks is not None and forks.removes(document, declaring_commit):
+            # The source commit descends from the declaring one, or its own branch has removed the unit. The tombstone
+            # therefore leaves like an active unit.
             leaving[name] = replace(document, lifecycle=LifecycleState.ACTIVE)
     return leaving
 
@@ -104,46 +101,31 @@ def _newest_policies(
     return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
 
 
-def _declaring_commit_if_spared(
+def _should_spare(
     prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, kinds: RecordedKinds, document: DesiredUnit
-) -> str | None:
-    """Return the last deployed commit that declared a leaving unit, or None if the unit is not to be spared.
+) -> bool:
+    """Return whether a leaving unit is spared.
 
     A hotfix spares the units that its own branch has not removed, such as one that was added after the branch point.
     A rollback to an ancestor spares only the units with `forwardOnly`, such as a migration.
     """
-    if not _can_be_spared(prepared, ledger, document):
-        return None
-    declared_at = _last_declaring_commit(ledger, document)
     observed = ledger.observed_of(document.unit.name)
-    driver = kinds.driver_of(document.unit)
-    # A leaving unit has no declared spec, so only its recorded one can set `forwardOnly`.
-    is_forward_only = forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
-    if forks.keeps(document, declared_at, is_forward_only=is_forward_only):
-        return declared_at
-    return None
-
-
-def _can_be_spared(prepared: PreparedEnvironment, ledger: Ledger, document: DesiredUnit) -> bool:
-    name = document.unit.name
-    observed = ledger.observed_of(name)
-    stored = ledger.desired_of(name)
-    # `_leaving_units` passes on a tombstone only if the source commit has removed it, so it is not spared again.
-    if stored is not None and is_tombstone(stored):
-        return False
     # A retained unit is kept anyway, and one that never started has nothing to lose.
     if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
         return False
     # A run at this commit has already marked the unit as deleting. Deciding again would fetch history for nothing.
-    is_already_decided = document.deletion is not None and deployed_commit(ledger) == prepared.source.commit
-    return not is_already_decided
+    if document.deletion is not None and deployed_commit(ledger) == prepared.source.commit:
+        return False
+    driver = kinds.driver_of(document.unit)
+    # A leaving unit has no declared spec, so only its recorded one can set `forwardOnly`.
+    is_forward_only = forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
+    return forks.keeps(document, _declaring_commit(ledger, document), is_forward_only=is_forward_only)
 
 
-def _last_declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:
-    """Return the last deployed commit that is known to have declared a leaving unit."""
+def _declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:
     last_run = ledger.snapshot.environment_record
-    # Prefer the deployed commit if it had the unit. Suppose that the unit was removed after its recorded commit, and
-    # restored unchanged. Compared with the recorded commit, that old removal could look like a current one.
+    # Prefer the deployed commit to `document.source_commit`, which last changed `db`. If `db` was removed after that
+    # change and then restored unchanged, the old removal could look like a current one.
     if last_run is not None and document.deletion is None and document.unit.name in last_run.ownership:
         return last_run.source_commit
     return document.source_commit

@@ -1,15 +1,8 @@
 """Read the deletion policy of a removed unit from the Git history, or raise an error if it cannot be known.
 
 Suppose that commit A gives `db` Retain, its child B deletes `db`, and the environment skips A. The state still says
-Teardown, but the resources must be kept. `deletion_policies` therefore searches the history for the unit's `Lineage`:
-
-* `newest` is `{A: declaration}`. Each merged branch can add an entry. If the searched commit itself declares the unit,
-  that is the only entry.
-* `removals` is `[(A, B)]`.
-
-If the newest declarations and the state disagree, Retain wins. The exception is a commit that *inherited* the Retain
-and then changed it: it descends from the commit with Retain, or their merge base has Retain too. An old branch that
-never had the Retain therefore cannot remove it.
+Teardown, but the resources must be kept. `deletion_policies` therefore searches the history for the unit's `Lineage`.
+Its field `newest` has the last declaration on each merged branch, by commit: here only that of A.
 
 `document` is the unit's desired state, and a *declaration* is its YAML in a commit.
 """
@@ -97,12 +90,14 @@ class RemovalEvidence:
         recorded_policy = policy_of(document.resolved_spec)
         newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
         has_inherited_retain = partial(self._history.inherited, unit)
-        # None means that the policy depends on a declaration that cannot be rendered.
+        # If these policies disagree, Retain wins, unless a commit had the Retain and changed it to Teardown. An old
+        # branch that never had it cannot remove it. The result is None if it depends on an invalid declaration.
         policy = decide_policy(
             newest=newest_policies,
             recorded=[(document.source_commit, recorded_policy)],
             inherits_retain=has_inherited_retain,
         )
+        # A Retain under the unit's former name overrides that result.
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN
         if policy is not None:
@@ -115,16 +110,17 @@ class RemovalEvidence:
     def _is_retained_under_former_name(self, document: DesiredUnit) -> bool:
         """Return whether a reverted rename has restored the unit's former name with Retain.
 
-        Raises if such a declaration is unreadable. For example, this environment has skipped B:
+        Raises if such a declaration is unreadable. For example, this environment has deployed only the first commit:
 
-            A  renames `old` to `db`, and is deployed
-            B  reverts the rename, and gives `old` Retain
-            C  deletes `old`
+            rename   renames `old` to `db`
+            revert   renames it back, and gives `old` Retain
+            removal  deletes `old`
         """
         unit = document.unit
         for former_name in former_names(document):
             for commit, declaration in self._restored_declarations(document, former_name):
-                unreadable = self._files.unreadable(declaration.file, self._files_at(commit))
+                # The file that declared `old` may since have become invalid or encrypted.
+                unreadable = self._files.unreadable(declaration.file, before=self._files_at(commit))
                 if unreadable is not None:
                     raise self._unreadable_error(unit.name, unreadable)
                 if declaration.policy is DeletionPolicy.RETAIN:
@@ -136,29 +132,22 @@ class RemovalEvidence:
         return False
 
     def _restored_declarations(self, document: DesiredUnit, name: str) -> Iterator[tuple[str, Declaration]]:
-        """Yield the commits that restore a unit's former `name`, like B above, each with its declaration."""
+        """Yield the commits that revert a unit's rename from `name`, each with its declaration."""
         former = replace(document.unit, name=name)
         lineage = self._history.lineage(former, self._commit) or Lineage()
         for commit, declaration in lineage.newest.items():
-            # A search for `old` follows renames, so it may find a declaration with another name. That is no revert if
-            # the commit still declares `db`.
-            has_other_name = declaration.name != name
-            is_still_renamed = has_other_name and self._history.selected(document.unit, commit) is not None
-            if is_still_renamed:
+            # A search for `old` follows renames, so it may simply find `db`, in a commit that has reverted nothing.
+            if declaration.name != name and self._history.selected(document.unit, commit) is not None:
                 continue
-            # If the recorded commit (A) already declared that name next to `db`, it belongs to another unit.
-            is_separate_unit = self._recorded_commit_declares(document, name) or self._recorded_commit_declares(
-                document, declaration.name
-            )
-            if is_separate_unit:
+            if self._is_another_unit(document, name) or self._is_another_unit(document, declaration.name):
                 continue
-            # A commit before A has the original `old`, not a restored one. A may have removed its Retain on purpose.
+            # A commit before the rename has the original `old`. The rename may have removed its Retain on purpose.
             precedes_rename = self._history.merge_base(document.source_commit, commit) == commit
             if not precedes_rename:
                 yield commit, declaration
 
-    def _recorded_commit_declares(self, document: DesiredUnit, name: str) -> bool:
-        """Return whether the unit's recorded commit declares a unit with this name."""
+    def _is_another_unit(self, document: DesiredUnit, name: str) -> bool:
+        """Return whether the commit that `db` was deployed from declares `name`, such as a new `old` next to `db`."""
         if not self._history.has_commit(document.source_commit):
             return False
         return self._history.selected(replace(document.unit, name=name), document.source_commit) is not None

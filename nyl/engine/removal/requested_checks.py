@@ -1,16 +1,10 @@
-"""Find the declarations that protect a unit from `nyl teardown`, which deploys no commit of its own.
+"""Choose the commits whose declarations protect a unit from `nyl teardown`, which deploys no commit of its own.
 
 Suppose that `main` has just given `db` Retain, and a person runs `nyl teardown --all` in an outdated checkout. `db`
-must survive that *decommission*, so `check_decommission` looks for a Retain in each of these commits:
+must survive, so it is not enough to read the checkout. The search starts at the *source commit*, which a reconcile
+would use. It adds the newer tip of that commit's branch, and the commit of the last reconcile where that still counts.
 
-| Commit | It is read |
-| --- | --- |
-| The source commit that a reconcile would use, or that of --source | If it is available |
-| The tip of its branch | If that is newer, the branch is protected, and there is no --source |
-| The environment's last reconciled commit | Unless the source commit is deployable, and it or the tip contains it |
-| The checkout | Unless the source commit's history has the same Retain |
-
-`current_commits` makes a similar choice for the exclusions of Terragrunt, which also stop `nyl teardown --unit`.
+Two declarations protect a unit. Retain stops `nyl teardown --all`, and a Terragrunt exclusion stops any teardown.
 """
 
 from collections.abc import Collection
@@ -41,19 +35,17 @@ class _SelectedSource(Struct, frozen=True):
 
     commit: str | None
     """None if the environment has none, as before its first promotion or after its branch was deleted."""
-    is_allowed: bool
+    is_deployable: bool
     """Whether a reconcile may run from it. That is false, for example, for an unmerged branch."""
 
 
-def check_decommission(
+def record_protected_units(
     workspace: Workspace, environment: Environment, ledger: Ledger, kinds: RecordedKinds, override: str | None = None
 ) -> None:
-    """Find the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
+    """Record the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
 
-    `override` is the value of --source. The results are stored in the arguments:
-
-    * `kinds.policies` receives each unit's deletion policy, which overrides the recorded one.
-    * `ledger.look_alikes` receives the scripts to skip, because a unit that stays manages the same resources.
+    `override` is the value of --source. Each unit's deletion policy goes into `kinds.policies`, where it overrides the
+    policy in the state. A script whose resources also belong to a unit that stays goes into `ledger.look_alikes`.
     """
     documents = [each for each in ledger.recorded.values() if can_change_policy(each) and kinds.tears_down(each)]
     if not documents:
@@ -68,45 +60,27 @@ def check_decommission(
         unit = document.unit
         assert unit.uid is not None
         unit_policies = {policies[unit.name] for policies in policies_per_commit}
-        # A commit that may not be deployed, such as an unmerged branch, cannot remove the recorded Retain.
-        if not source.is_allowed:
+        # A commit that is not deployable, such as an unmerged branch, cannot remove the recorded Retain.
+        if not source.is_deployable:
             unit_policies.add(policy_of(document.resolved_spec))
         if unit.name in retained or DeletionPolicy.RETAIN in unit_policies:
             kinds.policies[unit.uid] = DeletionPolicy.RETAIN
         elif unit_policies:  # it is empty if no commit is available
             kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
-    ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
-
-
-def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits in which a Terragrunt exclusion, such as an `exclude` block, stops `nyl teardown`.
-
-    The result is normally the commit that a reconcile would use, or its branch's tip.
-    """
-    remote = SourceRemote(workspace)
-    source = _selected_source(workspace, environment, ledger, None)
-    commits = _if_available(remote, source.commit)
-    # In a promoted environment, the checkout may have an exclusion that has not been promoted yet.
-    if environment.source.promotion_path:
-        head = workspace.head
-        if head and head not in commits:
-            commits.append(head)
-    if commits and source.is_allowed:
-        return _newer_branch_tips(remote, environment, ledger, commits[0]) or commits
-    # No reconcile can run from the source commit, so the deployed commit counts too.
-    return commits + _if_available(remote, deployed_commit(ledger))
+    ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)  # script -> the unit that stays
 
 
 def _retained_outside_source(
     workspace: Workspace, environment: Environment, source: str | None, documents: Collection[DesiredUnit]
 ) -> set[str]:
-    """Return the units with Retain in the checkout, and those that a hotfix lacks but a deployable branch retains."""
+    """Return the units with a Retain that only the checkout has, or only a branch other than a deployed hotfix."""
     retained = set(retained_in_checkout(workspace, environment, source, documents))
+    # A hotfix that branched off before `db` was added has *spared* it: `db` became a tombstone instead of leaving.
     missing_from_hotfix = [document.unit for document in documents if spared_since(document)]
     if not missing_from_hotfix:
         return retained
     history = DeclarationHistory(workspace, environment)
-    # The hotfix branched off before such a unit was added, so its newest declaration is on another branch.
+    # Its newest declaration is then on another branch, so search all the deployable ones.
     for tip in filter(workspace.has_project_at, allowed_tips(workspace, environment)):
         for unit in missing_from_hotfix:
             declarations = history.under_any_name(unit, [unit.name], tip)
@@ -121,7 +95,7 @@ def _commits_for_teardown_all(
     """Return the commits in which a Retain stops `nyl teardown --all`."""
     commits = _if_available(remote, source.commit)
     # An outdated checkout lacks a Retain that was merged since, but --source asks for exactly one commit.
-    follows_branch = source.is_allowed and not override
+    follows_branch = source.is_deployable and not override
     if commits and follows_branch:
         commits += _newer_branch_tips(remote, environment, ledger, commits[0])
 
@@ -131,9 +105,28 @@ def _commits_for_teardown_all(
     if not remote.has_commit(deployed):
         return commits
     # The deployed commit may have a Retain. Only a deployable descendant can have removed that on purpose.
-    if source.is_allowed and any(search_history(remote.refs, deployed, [tip]) for tip in commits):
+    if source.is_deployable and any(search_history(remote.refs, deployed, [tip]) for tip in commits):
         return commits
     return [*commits, deployed]
+
+
+def commits_for_exclusions(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
+    """Return the commits in which a Terragrunt exclusion, such as an `exclude` block, stops `nyl teardown`.
+
+    The result is normally the commit that a reconcile would use, or its branch's tip.
+    """
+    remote = SourceRemote(workspace)
+    source = _selected_source(workspace, environment, ledger, None)
+    commits = _if_available(remote, source.commit)
+    # In a promoted environment, the checkout may have an exclusion that has not been promoted yet.
+    if environment.source.promotion_path:
+        head = workspace.head
+        if head and head not in commits:
+            commits.append(head)
+    if commits and source.is_deployable:
+        return _newer_branch_tips(remote, environment, ledger, commits[0]) or commits
+    # The source commit is missing or not deployable, so the commit of the last reconcile counts too.
+    return commits + _if_available(remote, deployed_commit(ledger))
 
 
 def _if_available(remote: SourceRemote, commit: str | None) -> list[str]:
@@ -158,19 +151,19 @@ def _selected_source(
     promotion_path = environment.source.promotion_path
     if override is None and promotion_path is not None:
         promotion = ledger.snapshot.promotions.get(promotion_path)
-        return _SelectedSource(promotion.source_commit if promotion else None, is_allowed=True)
+        return _SelectedSource(promotion.source_commit if promotion else None, is_deployable=True)
     try:
         commit = decide_source(workspace, environment, override).commit
         confirm_reachable(workspace, environment)
     except NylError as error:
-        # An environment can be torn down after its branch was deleted, or from a branch that it may not run.
+        # An environment can be torn down after its branch was deleted, or from a branch that is not deployable.
         if error.diagnostic.code not in (Code.SOURCE_MISSING, Code.SOURCE_UNREACHABLE):
             raise
     else:
-        return _SelectedSource(commit, is_allowed=True)
+        return _SelectedSource(commit, is_deployable=True)
     if override:
-        return _SelectedSource(override, is_allowed=False)
-    # The checkout says nothing about an environment that names its own revision.
+        return _SelectedSource(override, is_deployable=False)
+    # If the environment follows `release`, a checkout of `main` cannot stand in for its source commit.
     if environment.source.revision:
-        return _SelectedSource(None, is_allowed=False)
-    return _SelectedSource(workspace.head, is_allowed=False)
+        return _SelectedSource(None, is_deployable=False)
+    return _SelectedSource(workspace.head, is_deployable=False)

@@ -16,7 +16,7 @@ from nyl.engine.model.unit_graph import dependents_of
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.removal.leaving import may_be_recreated
 from nyl.engine.removal.local_producers import ledger_producers
-from nyl.engine.removal.requested_checks import check_decommission, current_commits
+from nyl.engine.removal.requested_checks import commits_for_exclusions, record_protected_units
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.declarations import policy_of
 from nyl.engine.rules.ledger import Ledger
@@ -44,10 +44,10 @@ def apply_protections(
 ) -> None:
     """Make a teardown obey the protections that only the source declares. Raises NylError."""
     workspace = recorded.workspace
-    lifecycle.obey_exclusions(workspace, environment, partial(current_commits, workspace, environment, ledger))
+    lifecycle.obey_exclusions(workspace, environment, partial(commits_for_exclusions, workspace, environment, ledger))
     if intent.everything:
         # The state lacks a Retain that was committed after the last reconcile.
-        check_decommission(workspace, environment, ledger, lifecycle.kinds, recorded.source_commit)
+        record_protected_units(workspace, environment, ledger, lifecycle.kinds, recorded.source_commit)
         # A script with a surviving twin gets no request. It counts as removed from the source instead.
         lifecycle.disown(ledger.look_alikes)
 

@@ -145,7 +145,7 @@ def _fail_fast_warning(environment: str, unit: str) -> Diagnostic:
 def _stopped_unit_warnings(finished: FinishedRun, rows: Sequence[UnitReport]) -> list[Diagnostic]:
     """Warn about the units that are stopped, for example by a failure or a missing approval."""
     # These units are declared, but their teardown continues, because it was already started or requested.
-    teardowns = [row.unit for row in rows if finished.deletions.overrides_declaration(row.unit)]
+    teardowns = [row.unit for row in rows if finished.deletions.is_torn_down_although_declared(row.unit)]
     warnings = condition_warnings(
         finished.facts.environment,
         rows,

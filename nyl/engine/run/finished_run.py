@@ -23,8 +23,9 @@ from nyl.engine.execution.suspects import with_suspects
 from nyl.engine.execution.unit_reports import RunEnd, run_verdict, unit_order, why_not_started
 from nyl.engine.model.results import Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.removal.deletions import Deletions
 from nyl.engine.removal.leaving_reports import find_leaving, recorded_before
-from nyl.engine.removal.teardown_reports import Deletions
+from nyl.engine.removal.teardown_reports import dead_run_rows, run_rows
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.declarations import RecordedKinds
@@ -107,8 +108,8 @@ class FinishedRun(Struct, frozen=True, dict=True):
         """The rows of the leaving units. If such a unit is also declared, this row replaces its usual one."""
         if self.only is not None:
             # --unit skips deletions, but reports the undeclared units whose results it imports from dead runs.
-            return self.deletions.inherited(self.prepared.units.keys())
-        return self.deletions.results(why_not_started(self.outcome))
+            return dead_run_rows(self.deletions, self.prepared.units.keys())
+        return run_rows(self.deletions, why_not_started(self.outcome))
 
     def _declared_row(self, name: str) -> UnitReport:
         is_unstarted = name in self._unstarted

@@ -15,7 +15,7 @@ from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.removal.removal_checks import check_removals
 from nyl.engine.removal.removal_evidence import deletion_policies
-from nyl.engine.removal.requested_checks import check_decommission, current_commits
+from nyl.engine.removal.requested_checks import commits_for_exclusions, record_protected_units
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
@@ -388,7 +388,7 @@ def test_tearing_down_an_environment_obeys_a_retain_in_any_current_commit(
     branches: Branches, setting: Mapping[str, Any], expected: DeletionPolicy | None
 ) -> None:
     kinds = RecordedKinds(lambda _: COMMAND)
-    check_decommission(*branches.setting(**setting), kinds)
+    record_protected_units(*branches.setting(**setting), kinds)
     assert kinds.policies.get("uid-db") == expected
 
 
@@ -404,7 +404,7 @@ def test_the_source_option_selects_the_policies_of_one_commit(
     branches: Branches, source: Mapping[str, Any], override: str, expected: DeletionPolicy
 ) -> None:
     kinds = RecordedKinds(lambda _: COMMAND)
-    check_decommission(*branches.setting("base", **source), kinds, branches.commits[override])
+    record_protected_units(*branches.setting("base", **source), kinds, branches.commits[override])
     assert kinds.policies == {"uid-db": expected}
 
 
@@ -416,7 +416,7 @@ def test_only_a_spared_unit_gets_a_retain_from_another_branch(
     base = branches.commits["base"]
     document = recorded(base, lifecycle=LifecycleState.RETAINED, spared_since=base) if is_spared else recorded(base)
     kinds = RecordedKinds(lambda _: COMMAND)
-    check_decommission(where, dev, ledger_of(document, None), kinds)
+    record_protected_units(where, dev, ledger_of(document, None), kinds)
     assert kinds.policies == {"uid-db": expected}
 
 
@@ -424,7 +424,7 @@ def test_a_spared_unit_is_torn_down_with_its_environment_if_no_branch_retains_it
     (first,) = commit(alone, DB)
     ledger = ledger_of(recorded(first, lifecycle=LifecycleState.RETAINED, spared_since=first), first)
     kinds = RecordedKinds(lambda _: COMMAND)
-    check_decommission(workspace(alone), DEV, ledger, kinds)
+    record_protected_units(workspace(alone), DEV, ledger, kinds)
     assert kinds.policies == {"uid-db": TEARDOWN}
 
 
@@ -432,7 +432,7 @@ def test_an_unreachable_remote_stops_the_teardown_of_an_environment(offline: Wor
     (first,) = commit(offline, DB)
     kinds = RecordedKinds(lambda _: COMMAND)
     ledger = ledger_of(recorded(first), first)
-    refusal(lambda: check_decommission(workspace(offline), DEV, ledger, kinds), Code.REMOTE_UNAVAILABLE)
+    refusal(lambda: record_protected_units(workspace(offline), DEV, ledger, kinds), Code.REMOTE_UNAVAILABLE)
 
 
 @table(
@@ -445,7 +445,7 @@ def test_an_unreachable_remote_stops_the_teardown_of_an_environment(offline: Wor
 def test_the_remote_is_not_needed_if_no_policy_can_keep_a_unit(offline: World, document: DesiredUnit) -> None:
     (first,) = commit(offline, DB)
     kinds = RecordedKinds(lambda _: COMMAND)
-    check_decommission(workspace(offline), DEV, ledger_of(document, first), kinds)
+    record_protected_units(workspace(offline), DEV, ledger_of(document, first), kinds)
     assert kinds.policies == {}
 
 
@@ -455,7 +455,7 @@ def test_tearing_down_a_target_fetches_nothing_if_no_commit_was_deployed(offline
     staging = replace(DEV, source=EnvironmentSource(**PROMOTED))
     ledger = ledger_of(recorded(first), None, promotions={"path": Promoted(first)} if is_promoted else {})
     kinds = RecordedKinds(lambda _: COMMAND)
-    check_decommission(workspace(offline), staging, ledger, kinds)
+    record_protected_units(workspace(offline), staging, ledger, kinds)
     assert kinds.policies == {"uid-db": RETAIN}
 
 
@@ -466,7 +466,7 @@ def test_only_an_allowed_source_removes_a_recorded_retain(
     where, dev, _ = branches.setting("fix", unprotected=is_unprotected)
     document = with_spec(recorded(branches.commits["main"]), deletionPolicy="Retain")
     kinds = RecordedKinds(lambda _: COMMAND)
-    check_decommission(where, dev, ledger_of(document, None), kinds)
+    record_protected_units(where, dev, ledger_of(document, None), kinds)
     assert kinds.policies == {"uid-db": expected}
 
 
@@ -489,14 +489,14 @@ def test_only_an_allowed_source_removes_a_recorded_retain(
 def test_the_commits_that_can_exclude_a_teardown(
     branches: Branches, setting: Mapping[str, Any], expected: Sequence[str]
 ) -> None:
-    assert current_commits(*branches.setting(**setting)) == [branches.commits[name] for name in expected]
+    assert commits_for_exclusions(*branches.setting(**setting)) == [branches.commits[name] for name in expected]
 
 
 def test_only_the_deployed_commit_is_current_without_a_promotion_and_a_checked_out_commit(alone: World) -> None:
     (first,) = commit(alone, DB)
     alone.git("checkout", "-q", "--orphan", "unborn")
     staging = replace(DEV, source=EnvironmentSource(**PROMOTED))
-    assert current_commits(workspace(alone), staging, ledger_of(recorded(first), first)) == [first]
+    assert commits_for_exclusions(workspace(alone), staging, ledger_of(recorded(first), first)) == [first]
 
 
 # Units that a source commit merely lacks

@@ -10,7 +10,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.removal.leaving import (
-    is_outside,
+    is_marked_for_deletion,
     keeps_only_receipt,
     keeps_resources,
     mark_leaving_units,
@@ -91,7 +91,7 @@ def without_incarnation(document: DesiredUnit) -> DesiredUnit:
 def test_an_incarnation_is_on_its_way_out_from_its_deletion_on_held_or_not(
     document: DesiredUnit, owned: tuple[str, str] | None, *, outside: bool
 ) -> None:
-    assert is_outside(document, {document.unit.name: owned} if owned else {}) is outside
+    assert is_marked_for_deletion(document, {document.unit.name: owned} if owned else {}) is outside
 
 
 KINDS = RecordedKinds(lambda _: COMMAND)

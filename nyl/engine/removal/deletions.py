@@ -1,0 +1,194 @@
+"""Collect what a run did with the units that its environment no longer selects, or that a person tears down.
+
+Suppose that a commit removes `db`, and a run tears it down. The state then has no document of `db`, but the run's
+report and its transition commit must still describe it. `Deletions` answers their questions from the copies that the
+run has kept. A plan and `nyl status` get their `Deletions` from a dry run.
+"""
+
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+
+from msgspec import Struct, field
+
+from nyl.engine.execution.agenda import RunOutcome
+from nyl.engine.model.results import LeavingEffect
+from nyl.engine.removal.leaving import LifecycleChanges
+from nyl.engine.removal.teardown_results import TeardownRecord, remaining_resources
+from nyl.engine.rules.declarations import RecordedKinds, spared_since
+from nyl.engine.rules.holds import HeldDeclaration, describe_held_unit, with_pending
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_requested_or_started, is_tombstone
+from nyl.engine.rules.teardown import TeardownStatus
+from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
+from nyl.units.outcomes import Failed
+
+HELD_DETAIL = "its deletion waits until the hold is lifted"
+
+
+class Deletions(Struct, frozen=True, dict=True):
+    """The results of each step of a run's deletions."""
+
+    ledger: Ledger
+    """The state before the run (`snapshot`), the run's changes (`desired`), and those of dead runs (`takeover`)."""
+    settlement: LifecycleChanges = field(default_factory=lambda: LifecycleChanges({}))
+    """Step 1: the selected units with their kinds (`owned`), and those that left or returned, as `db` did."""
+    record: TeardownRecord = field(default_factory=TeardownRecord)
+    """Step 2: whether each leaving unit is torn down, retained or released, with copies of its documents."""
+    outcome: RunOutcome = field(default_factory=RunOutcome)
+    """Step 3: the teardowns that ran (`ended`)."""
+    before: Mapping[str, ObservedUnit] = {}
+    """The observed documents before the run."""
+    source_commit: str = ""
+
+    # The groups of units that a report lists
+
+    def decided(self) -> Iterator[str]:
+        """Yield the units with a teardown decision, like `db`. A held one that is still selected is not listed here."""
+        for name, decision in self.record.decisions.items():
+            if decision.status is not TeardownStatus.HELD or not self.is_selected(name):
+                yield name
+
+    def tombstones_and_holds(self) -> Iterator[tuple[str, DesiredUnit]]:
+        """Yield the units that stay in the state without a decision: tombstones, and held units without resources."""
+        for name, document in sorted(self.ledger.recorded.items()):
+            if name in self.record.decisions or self.is_selected(name):
+                continue
+            # A unit without a uid has never run, or was torn down.
+            is_only_a_hold = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
+            if is_only_a_hold or is_tombstone(document):
+                yield name, document
+
+    def left_undeployed(self) -> tuple[str, ...]:
+        """Return the units that left while they were not deployed. Their documents are deleted without a decision."""
+        return tuple(name for name in self.settlement.having(LifecycleChange.DROPPED) if not self.is_selected(name))
+
+    def released_tombstones(self) -> tuple[str, ...]:
+        """Return the tombstones that are released because their name is declared again with another kind."""
+        return self.settlement.having(LifecycleChange.RELEASED)
+
+    # One unit
+
+    def is_selected(self, name: str) -> bool:
+        """Return whether the environment selects a unit with this name."""
+        return name in self.settlement.owned
+
+    def has_just_left(self, name: str) -> bool:
+        """Return whether this run, and not an earlier one, has marked a leaving unit."""
+        return name in self.settlement.moves
+
+    def never_ran(self, name: str) -> bool:
+        """Return whether a decided unit was deleted without a teardown, because it never ran."""
+        return name in self.record.unused
+
+    def is_torn_down_although_declared(self, name: str) -> bool:
+        """Return whether a started or requested teardown will continue although the unit is declared."""
+        document = self.ledger.desired_of(name)
+        if document is None or document.lifecycle is not LifecycleState.DELETING:
+            return False
+        if not is_requested_or_started(document):
+            return False
+        return self.settlement.owned.get(name) == (document.unit.api_version, document.unit.kind)
+
+    def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
+        """Return whether a leaving unit is torn down, retained or released."""
+        if document.unit.name in self.spared:
+            return LeavingEffect.RETAIN
+        return self.record.effect_of(kinds, document)
+
+    def detail_of(self, name: str) -> str:
+        """Return the reason for a unit's teardown decision."""
+        if self.record.decisions[name].status is TeardownStatus.HELD:
+            return describe_held_unit(self._held_document(name), self.observed_of(name)) or HELD_DETAIL
+        return self.record.decisions[name].reason
+
+    def _held_document(self, name: str) -> DesiredUnit | None:
+        """Return a held unit's document, from which `describe_held_unit` explains what follows the hold."""
+        document = self.ledger.desired_of(name)
+        declared_kind = self.settlement.owned.get(name)
+        if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
+            return document
+        # The unit was removed or changed its kind, so return a copy whose hold lists the deletion as pending.
+        return with_pending(document, HeldDeclaration(self.source_commit, declared_kind, None))
+
+    def kind_of(self, name: str) -> str:
+        """Return a unit's kind, even if the run has deleted its documents."""
+        before_marking = self.settlement.before.get(name)
+        document = self.ledger.desired_of(name) or before_marking or self.ledger.snapshot.desired.get(name)
+        return document.unit.kind if document else ""
+
+    def observed_of(self, name: str) -> ObservedUnit | None:
+        """Return a unit's observed document, or its last one if the run removed it."""
+        return self.ledger.observed_of(name) or self.record.observed.get(name) or self.before.get(name)
+
+    def run_of(self, name: str) -> str | None:
+        """Return the ID of the unit's most recent run."""
+        observed = self.observed_of(name)
+        if observed is None:
+            return None
+        if observed.condition is not None:
+            return observed.condition.run
+        if observed.teardown is not None:
+            return observed.teardown.run
+        return observed.receipt.run if observed.receipt else None
+
+    # The whole run
+
+    @property
+    def details(self) -> dict[str, object]:
+        """The fields that the deletions add to the transition commit's summary."""
+        dead_runs = self.ledger.takeover
+        overridden_consumers = self.record.allowed  # by --allow-dependents
+        fields: dict[str, object] = {
+            "released": self.released,
+            "retained": dict(sorted((self.spared | self.record.retained).items())),
+            "allowDependents": {name: list(consumers) for name, consumers in sorted(overridden_consumers.items())},
+            "incomplete": self.incomplete,
+            # How each wait for resources to disappear ended, such as "confirmed by" an operator.
+            "confirmedRemoval": dict(sorted({**dead_runs.confirmed, **self.record.confirmed}.items())),
+        }
+        return {name: value for name, value in fields.items() if value}
+
+    @property
+    def released(self) -> dict[str, object]:
+        """The released units and their remaining resources."""
+        released: dict[str, object] = {}
+        for name in self.released_tombstones():
+            tombstone = self.settlement.before[name]
+            released[name] = remaining_resources(tombstone, observed=self.before.get(name))
+        return dict(sorted((released | self.record.released).items()))
+
+    @cached_property
+    def spared(self) -> dict[str, object]:
+        """The units that this run spares, and their remaining resources.
+
+        A hotfix that branched off before `db` was added lacks `db`, but has not removed it. The run therefore *spares*
+        `db`: it makes it a tombstone instead of tearing it down.
+        """
+        stored = self.ledger.snapshot.desired
+        spared: dict[str, object] = {}
+        for name, document in self.ledger.desired.items():
+            was_tombstone = name in stored and is_tombstone(stored[name])
+            if spared_since(document) and not was_tombstone:
+                spared[name] = remaining_resources(document, self.observed_of(name))
+        return spared
+
+    @property
+    def incomplete(self) -> dict[str, str]:
+        """Resources that teardowns may have left behind, including teardowns by dead runs."""
+        return dict(sorted({**self.ledger.takeover.incomplete, **self.record.incomplete}.items()))
+
+    @cached_property
+    def failed_before_start(self) -> dict[str, Failed]:
+        """This run's teardowns that failed before their destructive step, and are therefore still pending."""
+        failures = {}
+        for name, ended in self.outcome.ended.items():
+            is_pending = name in self.record.documents and not is_in_progress(self.record.documents[name])
+            if is_pending and isinstance(ended.outcome, Failed):
+                failures[name] = ended.outcome
+        return failures
+
+    @cached_property
+    def has_planned_teardown(self) -> bool:
+        """Whether a teardown waits for --allow-teardown, and its driver reports a change digest."""
+        needed_options = (decision.grant for decision in self.record.decisions.values())
+        return any(options.teardown and options.has_plan for options in needed_options if options is not None)
