@@ -53,7 +53,7 @@ from nyl.engine.execution.executor import UnitExecutor, open_executor
 from nyl.engine.model.requests import SourceChoice, VerifyRequest
 from nyl.engine.model.results import AttestationReport, EnvironmentReport, Finding, Report, ReportKind, UnitReport
 from nyl.engine.model.selectors import check_unit_names, units_by_environment
-from nyl.engine.prepare.environment import checkout_warning
+from nyl.engine.prepare.checkout_upgrade import checkout_warning, checkouts_before_upgrade
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.runners import runner_name
@@ -396,7 +396,7 @@ def _drifted_with_old_checkouts(
         has_drifted = isinstance(outcome, Verified) and outcome.drifted
         if not has_drifted or not predates_clone_checkouts(snapshot.observed[name]):
             continue
-        if old_checkouts := units[name].place.earlier:
+        if old_checkouts := checkouts_before_upgrade(units[name].place):
             found[name] = replace(units[name], place=old_checkouts)
     return found
 

@@ -15,6 +15,7 @@ from nyl.core.structs import replace
 from nyl.engine.discovery.missing_units import missing_unit_warnings
 from nyl.engine.model.results import Report
 from nyl.engine.planning.base_branch import PrepareAt, changed_secrets, proposed_commit
+from nyl.engine.prepare.checkout_upgrade import upgrade_warnings
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotion_paths import unused_path_warnings
@@ -124,7 +125,7 @@ class _BaseWarnings:
             survey, _ = survey_recorded(self._invocation, prepared, snapshot)
             warnings = (
                 *standing_warnings(prepared, survey.resolutions, survey.ledger, section.units),
-                *prepared.upgrade_warnings(prepared.units, snapshot),
+                *upgrade_warnings(prepared, prepared.units, snapshot),
                 *survey.warnings,
             )
             # The warning about a script that a rollback skips is listed among the survey's errors.

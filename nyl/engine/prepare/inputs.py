@@ -8,21 +8,20 @@ in one batch, and returns their `UnitInputs`. A Git LFS pointer cannot be an inp
 driver only considers it *possible* that the unit reads the file.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
 from nyl.core.cache import Cache, CacheTable
 from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
+from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.core.structs import replace
 from nyl.engine.prepare.content import CommitContent
-from nyl.engine.prepare.selected_inputs import InputSelection, select_inputs, skipped_submodules, untracked_warning
+from nyl.engine.prepare.selected_inputs import InputSelection, select_inputs, untracked_warning
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.git.attributes import FilteredFiles
 from nyl.git.objects import ObjectReader
-from nyl.git.trees import is_pointer
 from nyl.state.model.documents import InputFile, InputRecord, SourceRecord
 from nyl.units.inputs import Exclusion, Inputs
 from nyl.units.source_tree import SourceTree
@@ -115,41 +114,6 @@ class InputReader:
         return cached | computed
 
 
-def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceTree) -> list[Diagnostic]:
-    """Check for inputs that are stored in Git LFS, without reading the other files.
-
-    Like `InputReader.read`, it raises NYL-SOURCE-INPUT for such a file, but only warns about a `possible` one.
-    """
-    candidates = set(tree.filtered.lfs_files if tree.filtered else ())
-    paths = [(source, file.path) for source, file in selection.files if file.path in candidates]
-    is_lfs_pointer = tree.parse("lfs-pointer/1", {path for _, path in paths}, is_pointer)
-    return [
-        _raise_or_warn_about_lfs(unit, selection, source, path) for source, path in paths if is_lfs_pointer.get(path)
-    ]
-
-
-def submodule_warnings(environment: str, units: Iterable[UnitCommits]) -> Iterator[Diagnostic]:
-    """Warn about globs that could match inside a submodule that is not an input."""
-    for declared in units:
-        for files in declared.inputs.files:
-            fix = (
-                "add the submodule's path to `spec.files`, or exclude it with a leading `!`"
-                if files.submodules
-                else "commit those files directly to this repository, or narrow the path to exclude the submodule"
-            )
-            for glob, missed in skipped_submodules(files, declared.contents[files.source]):
-                yield Diagnostic(
-                    Code.SOURCE_INPUT,
-                    f"The input path {glob} skips {', '.join(missed)}: changes in the submodule do not run the unit "
-                    "again.",
-                    fix,
-                    Severity.WARNING,
-                    environment,
-                    declared.unit.name,
-                    declared.unit.rendered.location,
-                )
-
-
 def _unit_inputs(declared: UnitCommits, selection: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
     """Combine the selected files with their digests. Raises NYL-SOURCE-INPUT for a required Git LFS pointer."""
     hashed_files = []
@@ -160,7 +124,7 @@ def _unit_inputs(declared: UnitCommits, selection: InputSelection, digests: Mapp
     for source, file in selection.files:
         digest = digest_bytes(f"submodule {file.oid}".encode()) if file.submodule else digests[file.oid]
         if digest is None:
-            warnings.append(_raise_or_warn_about_lfs(declared.unit, selection, source, file.path))
+            warnings.append(raise_or_warn_about_lfs(declared.unit, selection, source, file.path))
             continue
         if file.symlink:
             # Distinguish a symlink from a regular file that contains the same bytes.
@@ -183,7 +147,7 @@ def _unit_inputs(declared: UnitCommits, selection: InputSelection, digests: Mapp
     )
 
 
-def _raise_or_warn_about_lfs(unit: CheckedUnit, selection: InputSelection, source: str, path: str) -> Diagnostic:
+def raise_or_warn_about_lfs(unit: CheckedUnit, selection: InputSelection, source: str, path: str) -> Diagnostic:
     """Raise NYL-SOURCE-INPUT for a Git LFS pointer, or return a warning if the unit does not necessarily read it."""
     message = f"The input file {path} is a Git LFS pointer, which is not supported as an input."
     error = NylError(Code.SOURCE_INPUT, message, "commit the file without Git LFS")

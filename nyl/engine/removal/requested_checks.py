@@ -16,7 +16,8 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.protected_refs import confirm_reachable
 from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import allowed_tips, decide_source, newer_tips
+from nyl.engine.prepare.source_branch import newer_tips
+from nyl.engine.prepare.sources import allowed_tips, decide_source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.checkout_declarations import retained_in_checkout
 from nyl.engine.removal.removal_checks import deployed_commit

@@ -9,7 +9,7 @@ Suppose that the job of commit 1 starts after commit 2 was pushed to `main`. `ne
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.runners import ci_run
-from nyl.engine.prepare.sources import newer_tips
+from nyl.engine.prepare.source_branch import newer_tips
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.history import precedes
 from nyl.git.local_refs import is_checked_out_by_tag, tags_at

@@ -35,6 +35,7 @@ from nyl.engine.execution.recreations import recreation_warnings
 from nyl.engine.execution.unit_warnings import condition_warnings, resolution_errors
 from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.model.stops import Cause
+from nyl.engine.prepare.checkout_upgrade import upgrade_warnings
 from nyl.engine.removal.leaving_reports import leaving_warning
 from nyl.engine.removal.rename_warnings import rename_warnings, with_rename_fixes
 from nyl.engine.removal.teardown_warnings import deletion_warnings
@@ -87,7 +88,7 @@ def _run_diagnostics(finished: FinishedRun) -> list[Diagnostic]:
     stopped_unit_warnings = _stopped_unit_warnings(finished, rows)
 
     # The table in the module docstring explains which fixes get `_with_source_and_limits` or `_with_source_options`.
-    diagnostics = list(finished.prepared.upgrade_warnings(finished.outcome.dispatched, snapshot))
+    diagnostics = list(upgrade_warnings(finished.prepared, finished.outcome.dispatched, snapshot))
     diagnostics += rename_warnings(finished.ledger, finished.leaving)
     if finished.leaving:
         diagnostics.append(leaving_warning(environment, finished.leaving, snapshot.desired))

@@ -8,7 +8,7 @@ from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity
 from nyl.core.structs import replace
-from nyl.engine.prepare.inputs import submodule_warnings
+from nyl.engine.prepare.input_warnings import submodule_warnings
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace

@@ -1,0 +1,46 @@
+"""Find Git LFS files and skipped submodules among a unit's inputs, without hashing the files."""
+
+from collections.abc import Iterable, Iterator
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.engine.prepare.inputs import UnitCommits, raise_or_warn_about_lfs
+from nyl.engine.prepare.selected_inputs import InputSelection, skipped_submodules
+from nyl.engine.prepare.units import CheckedUnit
+from nyl.git.trees import is_pointer
+from nyl.units.source_tree import SourceTree
+
+
+def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceTree) -> list[Diagnostic]:
+    """Check for inputs that are stored in Git LFS, without reading the other files.
+
+    Like `InputReader.read`, it raises NYL-SOURCE-INPUT for such a file, but only warns about a `possible` one.
+    """
+    candidates = set(tree.filtered.lfs_files if tree.filtered else ())
+    paths = [(source, file.path) for source, file in selection.files if file.path in candidates]
+    is_lfs_pointer = tree.parse("lfs-pointer/1", {path for _, path in paths}, is_pointer)
+    return [
+        raise_or_warn_about_lfs(unit, selection, source, path) for source, path in paths if is_lfs_pointer.get(path)
+    ]
+
+
+def submodule_warnings(environment: str, units: Iterable[UnitCommits]) -> Iterator[Diagnostic]:
+    """Warn about globs that could match inside a submodule that is not an input."""
+    for declared in units:
+        for files in declared.inputs.files:
+            fix = (
+                "add the submodule's path to `spec.files`, or exclude it with a leading `!`"
+                if files.submodules
+                else "commit those files directly to this repository, or narrow the path to exclude the submodule"
+            )
+            for glob, missed in skipped_submodules(files, declared.contents[files.source]):
+                yield Diagnostic(
+                    Code.SOURCE_INPUT,
+                    f"The input path {glob} skips {', '.join(missed)}: changes in the submodule do not run the unit "
+                    "again.",
+                    fix,
+                    Severity.WARNING,
+                    environment,
+                    declared.unit.name,
+                    declared.unit.rendered.location,
+                )
