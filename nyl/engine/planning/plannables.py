@@ -39,13 +39,12 @@ if TYPE_CHECKING:  # an empty plan does not import these
 EXECUTIONS = (Action.EXECUTE, Action.AWAIT_APPROVAL)
 """The actions of the units that a reconcile runs, after any approval."""
 
-_TEARS_DOWN = (
+_PLANNED_TEARDOWNS = (
     TeardownStatus.READY,
     TeardownStatus.UNAPPROVED,
-    TeardownStatus.UNREADY,  # It needs --allow-incomplete.
-    TeardownStatus.BEHIND,  # It waits for the teardowns of its consumers.
+    TeardownStatus.UNREADY,  # It would be incomplete, and so needs --allow-incomplete.
+    TeardownStatus.BEHIND,  # Its consumers are removed too, and are torn down first.
 )
-"""The teardowns that `nyl reconcile --allow-teardown` performs once they are approved and ready."""
 
 
 class Plannable(Struct, frozen=True):
@@ -58,14 +57,11 @@ class Plannable(Struct, frozen=True):
     spec: Mapping[str, Any] | None = None
     """The resolved spec of an execution."""
     request_claims: Callable[["UnitExecutor"], object] | None = None
-    """Requests the claims as a run would, but only in memory. If they are rejected, `executor.work` fails."""
+    """Claims the unit's resources in memory, so that the plan reports a conflict with another unit as a run would."""
     policy_subject: "Project | DesiredUnit | None" = None
-    """Determines which policies apply: the project for an execution, or the recorded unit for a teardown.
-
-    With None, no policy checks the plan.
-    """
+    """Declares the policies that check the plan: the project, or for a teardown the recorded unit. None skips them."""
     receipt: ReceiptFacts | None = None
-    """The unit's last receipt."""
+    """The unit's last receipt. For an execution, `drifted` instead tells the driver to revert manual changes."""
     is_teardown: bool = False
 
 
@@ -86,16 +82,14 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
     """Prepare the plan of a resolved unit's execution."""
     prepared = survey.prepared
     checkouts = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
-    # A drift repair and --reapply also revert manual changes. The driver learns that from `receipt.drifted`.
-    reverts_manual_changes = resolution.decision.restores
+    reverts_manual_changes = resolution.decision.restores  # True for a drift repair, and with --reapply.
     receipt = replace(survey.ledger.facts_of(unit.name), drifted=reverts_manual_changes)
     spec = resolution.resolved_spec or {}
-    inputs = resolution.inputs
 
     def run_plan(context: "UnitContext") -> PlanOutcome:
         from nyl.units.execution import plan
 
-        context.fingerprint = inputs.fingerprint if inputs else None
+        context.fingerprint = resolution.inputs.fingerprint if resolution.inputs else None
         context.execution_key = resolution.key or ""
         return plan(unit.driver, unit.resolved(prepared.name, spec), context, receipt)
 
@@ -114,11 +108,13 @@ def plannable_teardowns(
 ) -> dict[str, Plannable | Failed]:
     """Return the recorded units that would be torn down and whose drivers support plans.
 
-    `deletions` has each removed unit's recorded document, and the decision about its teardown. With `preview`, as for
-    `nyl plan --preview`, a unit is included even if it still has consumers, because the same reconcile may remove those
-    first. The result has a `Failed` for a unit whose files are unavailable.
+    `deletions` has each removed unit's recorded document, and the decision about its teardown. The result has a
+    `Failed` for a unit whose files are unavailable.
+
+    If a consumer that is not being torn down blocks `cache` (HAS_DEPENDENTS), it is planned only with `preview`, as for
+    `nyl plan --preview`, because the same reconcile may remove that consumer first.
     """
-    statuses = (*_TEARS_DOWN, TeardownStatus.HAS_DEPENDENTS) if preview else _TEARS_DOWN
+    statuses = (*_PLANNED_TEARDOWNS, TeardownStatus.HAS_DEPENDENTS) if preview else _PLANNED_TEARDOWNS
     wanted = []
     for row in units:
         if row.verdict is not Action.TEARDOWN:
@@ -133,10 +129,10 @@ def plannable_teardowns(
 
 
 def _needs_teardown_plan(workspace: Workspace, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """A teardown that has already started is planned again only if a person has repaired the unit with `nyl exec`."""
     driver = workspace.recorded_driver(document.unit)
     if driver is None or Capability.PLAN not in driver.capabilities(document.resolved_spec):
         return False
+    # A teardown that has already started is planned again only if a person has repaired the unit with `nyl exec`.
     has_manual_repair = repair_of(observed) is not None
     return has_manual_repair or not is_in_progress(document)
 
@@ -158,6 +154,7 @@ def _plannable_teardown(recorded: RecordedUnit | NylError, deletions: Deletions)
         from nyl.engine.execution.new_claims import ClaimFinder
 
         commit = deletions.source_commit
+        # Unlike `claims.request`, this uses the finder to check that a new unit is not `cache` under another name.
         executor.claims.plan_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))
 
     # As in a run, the policies do not check a teardown again after it has removed a part of the unit.

@@ -5,8 +5,7 @@ ran the first commit, only the history shows that `db` must not be torn down. A 
 document in one commit, with its policy, labels and former names.
 
 `DeclarationHistory` finds the commits that add, remove or disable a unit, and its `Lineage`: the last declaration on
-each merged branch. `_CommitGraph` lists the commits to search, and `_CommitDeclarations` loads the project of one. That
-is slow, so `_UnitReader` skips the commits whose changes cannot affect the unit.
+each merged branch.
 """
 
 import posixpath
@@ -90,21 +89,22 @@ class DeclarationHistory:
         Without `bases`, all history counts. A shallow clone is deepened as needed, and unavailable history counts as a
         change. Raises NYL-REMOTE-UNAVAILABLE.
         """
+        # Only this comparison sees uncommitted changes, so if there is no A to compare `source` with, use C.
         at_source = _names_and_enabled(self.under_any_name(unit, names, source))
-        # 1. Compare `source` with A. Only this step sees uncommitted changes, so without a base, compare it with C.
-        earlier_commits = bases or [tip]
-        at_earlier = (_names_and_enabled(self.under_any_name(unit, names, commit)) for commit in earlier_commits)
-        if all(each != at_source for each in at_earlier):
+        at_fork = (_names_and_enabled(self.under_any_name(unit, names, commit)) for commit in bases or [tip])
+        if at_source not in at_fork:
             return True
-        # 2. Check each commit of the branch too, because A and C are equal if B adds the unit and C removes it.
+        # A and C are also equal if B adds the unit and C removes it.
+        return self._any_commit_changes(unit, names, tip, bases)
+
+    def _any_commit_changes(self, unit: UnitIdentity, names: frozenset[str], tip: str, bases: Sequence[str]) -> bool:
         refs = self._remote.refs
         for _ in deepening(refs, tip):
             history = _CommitGraph(self._workspace, tip, *bases)
             for commit in self._commits_changing_ownership(unit, names, history):
-                # In a shallow clone, `history` can include a commit from before the fork, reached through a merged
-                # branch. That is not a change of this branch.
-                is_ancestor_of_base = search_history(refs, commit, tips=bases)
-                if not is_ancestor_of_base:
+                # A shallow clone hides the ancestors of A, so `history` may wrongly include one through a merge.
+                predates_fork = search_history(refs, commit, tips=bases)
+                if not predates_fork:
                     return True
             if history.is_complete(tuple(history.graph)):  # No commit of the branch has hidden parents.
                 return False
@@ -123,11 +123,11 @@ class DeclarationHistory:
             if parents and all(_names_and_enabled(reader.declarations_at(parent)) != ownership for parent in parents):
                 yield commit
 
-    def inherited(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
-        """Return whether the commit `other` has inherited the Retain that the unit has in the commit `retaining`.
+    def has_inherited_retain(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
+        """Return whether the history of the commit `other` includes the Retain that a unit has in `retaining`.
 
-        It has if it descends from `retaining`, or if the unit already had Retain where the two commits forked. If the
-        unit has no Retain in `other`, someone has then removed it on purpose, and `retaining` is merely outdated.
+        Suppose that `db` has Retain on a branch (`retaining`), but not on main (`other`). If it already had Retain
+        where they forked, main has since removed it on purpose, and the result is True.
         """
         base = self.merge_base(retaining, other)
         if base is None:
@@ -156,8 +156,8 @@ class DeclarationHistory:
 class _UnitReader(Struct):
     """Reads one unit's declarations, under any of `names`, from the commits of a history.
 
-    Searches go from children to parents. If a commit's child has been read, the commit shares that result and is not
-    loaded, unless they differ in nyl.toml, an Environment, an EnvironmentGroup or a file that mentions one of `names`.
+    Loading a commit is slow. Searches go from children to parents, so a commit reuses its child's result, unless they
+    differ in nyl.toml, an Environment, an EnvironmentGroup or a file that mentions one of `names`.
     """
 
     unit: UnitIdentity
@@ -212,7 +212,8 @@ class _CommitDeclarations:
 
     @cached_property
     def _enabled(self) -> Mapping[str, RenderedUnit]:
-        return self._project.render_adding(self._environment, Problems()).units
+        ignored_errors = Problems()  # `_declaration` falls back to the text of an invalid spec.
+        return self._project.render_adding(self._environment, ignored_errors).units
 
     def _declaration(self, document: UnitDocument) -> Declaration | None:
         """Return a document's declaration, or None if its spec is empty in this environment."""
@@ -289,9 +290,9 @@ class _CommitGraph:
         return self._with_hidden_parents.isdisjoint(commits)
 
     def changed_words(self, commit: str) -> frozenset[str]:
-        """Return the names of the YAML, JSON and nyl.toml files that differ between a commit and its child.
+        """Return the names of the YAML, JSON and nyl.toml files that differ from the child, and their resources' words.
 
-        The result also has the words in both versions of those that may declare a resource.
+        If the child edits units.yaml, which declares `db`, the result is like `{"units.yaml", "kind", "db", ...}`.
         """
         if commit not in self._words:
             self._read_batch(first=commit)

@@ -63,7 +63,7 @@ def claim_problems(claimants: Iterable[Claimant], environments: Collection[str])
 def has_claims(driver: Driver | None, spec: Data | None = None) -> bool:
     """Return whether a unit's driver reports claims. A Command has claims only if it sets `spec.claims`.
 
-    Checking claims fails if another environment's state is unreadable, which must not stop a Command that has none.
+    If not, a run skips the unit's claim check, which would fail whenever another environment's state is unreadable.
     """
     if driver is None or not callable(getattr(driver, "claims", None)):
         return False

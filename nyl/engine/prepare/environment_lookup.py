@@ -53,7 +53,7 @@ def state_of(workspace: Workspace, name: str) -> StateStore:
 def for_deletion(name: str, action: str) -> Iterator[None]:
     """Wrap a destructive command's lookup of an environment, so that its error never suggests another environment.
 
-    The fix for NYL-ENVIRONMENT-UNKNOWN then advises restoring the declaration, and `action` as the next step.
+    The fix for NYL-ENVIRONMENT-UNKNOWN then advises restoring the declaration, and `action`, such as "tear it down".
     """
     try:
         yield
@@ -73,7 +73,7 @@ def preview_environment(name: str, record: PreviewRecord) -> Environment:
 def _open_previews(workspace: Workspace, names: Iterable[str]) -> None:
     """Add the existing previews among `names` to the workspace's environments. Raises read errors."""
     previews = {name: each for name, each in workspace.worktree.environments.items() if each.is_preview}
-    if not workspace.is_local:
+    if not workspace.is_local:  # Previews are looked up on the remote, which --local does not contact.
         previews.update(_existing_previews(workspace, names))
     workspace.use_previews(previews)
 

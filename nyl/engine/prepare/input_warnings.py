@@ -12,28 +12,24 @@ from nyl.units.source_tree import SourceTree
 
 
 def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceTree) -> list[Diagnostic]:
-    """Check for inputs that are stored in Git LFS, without reading the other files.
-
-    Like `InputReader.read`, it raises NYL-SOURCE-INPUT for such a file, but only warns about a `possible` one.
-    """
+    """Raise NYL-SOURCE-INPUT for an input that is stored in Git LFS, or warn if the unit may not read it."""
     candidates = set(tree.filtered.lfs_files if tree.filtered else ())
     paths = [(source, file.path) for source, file in selection.files if file.path in candidates]
-    is_lfs_pointer = tree.parse("lfs-pointer/1", {path for _, path in paths}, is_pointer)
-    return [
-        raise_or_warn_about_lfs(unit, selection, source, path) for source, path in paths if is_lfs_pointer.get(path)
-    ]
+    # `parse` applies `is_pointer` to each file, and caches the results under the given name.
+    pointers = tree.parse("lfs-pointer/1", {path for _, path in paths}, is_pointer)
+    return [raise_or_warn_about_lfs(unit, selection, source, path) for source, path in paths if pointers.get(path)]
 
 
 def submodule_warnings(environment: str, units: Iterable[UnitCommits]) -> Iterator[Diagnostic]:
-    """Warn about globs that could match inside a submodule that is not an input."""
-    for declared in units:
-        for files in declared.inputs.files:
+    """Warn about globs that could match inside a submodule that is not an input, as `vendor/**` in `vendor/lib`."""
+    for commits in units:
+        for group in commits.inputs.files:
             fix = (
                 "add the submodule's path to `spec.files`, or exclude it with a leading `!`"
-                if files.submodules
+                if group.submodules
                 else "commit those files directly to this repository, or narrow the path to exclude the submodule"
             )
-            for glob, missed in skipped_submodules(files, declared.contents[files.source]):
+            for glob, missed in skipped_submodules(group, commits.contents[group.source]):
                 yield Diagnostic(
                     Code.SOURCE_INPUT,
                     f"The input path {glob} skips {', '.join(missed)}: changes in the submodule do not run the unit "
@@ -41,6 +37,6 @@ def submodule_warnings(environment: str, units: Iterable[UnitCommits]) -> Iterat
                     fix,
                     Severity.WARNING,
                     environment,
-                    declared.unit.name,
-                    declared.unit.rendered.location,
+                    commits.unit.name,
+                    commits.unit.rendered.location,
                 )

@@ -3,9 +3,8 @@
 A *source* is a commit from which a unit reads files. The run's source commit has the key MAIN. A spec field such as
 `source: {path: vpc, revision: v1}` adds another, whose key is the field's JSON pointer, `/source`.
 
-`InputReader.read` takes each unit's `UnitCommits`. It finds the files with `select_inputs`, hashes those of all units
-in one batch, and returns their `UnitInputs`. A Git LFS pointer cannot be an input. It is an error, or a warning if the
-driver only considers it *possible* that the unit reads the file.
+`InputReader.read` starts from a unit's globs and commits (`UnitCommits`). It selects the matching files, such as
+`vpc/main.tf`, and returns their digests (`UnitInputs`).
 """
 
 from collections.abc import Iterable, Mapping
@@ -22,13 +21,14 @@ from nyl.engine.prepare.selected_inputs import InputSelection, select_inputs, un
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.git.attributes import FilteredFiles
 from nyl.git.objects import ObjectReader
+from nyl.git.repository import Repository
 from nyl.state.model.documents import InputFile, InputRecord, SourceRecord
 from nyl.units.inputs import Exclusion, Inputs
 from nyl.units.source_tree import SourceTree
 
 
 class UnitCommits(Struct, frozen=True):
-    """A validated unit with its declared inputs. `contents` has the commit of each source."""
+    """A unit before hashing: the globs that its driver declares (`inputs`), and each source's commit (`contents`)."""
 
     unit: CheckedUnit
     inputs: Inputs
@@ -38,13 +38,13 @@ class UnitCommits(Struct, frozen=True):
 
 
 class UnitInputs(Struct, frozen=True):
-    """A unit's execution key inputs and the paths that it needs, by source."""
+    """A unit after hashing: the inputs of its execution key, and the `paths` that it needs from each source."""
 
     record: InputRecord
     """The files' digests, the sources and the variable names, as nyl's state stores them."""
     paths: Mapping[str, tuple[str, ...]]
     is_private: bool = False
-    """Whether the unit's checkouts have only `paths`."""
+    """Whether the unit's checkouts have only `paths`, as with `checkout: files`, instead of the whole commit."""
     warnings: tuple[Diagnostic, ...] = ()
     filtered: Mapping[str, FilteredFiles | None] = {}
     """For each source, the reader of the files that are stored through a Git filter such as git-crypt."""
@@ -57,34 +57,32 @@ class UnitInputs(Struct, frozen=True):
 class InputReader:
     """Hashes input files in batches and caches the digests by blob ID."""
 
-    def __init__(self, cache: Cache, readers: Mapping[object, ObjectReader]) -> None:
+    def __init__(self, cache: Cache, readers: Mapping[Repository, ObjectReader]) -> None:
         self._cache = cache
         self._cached_digests = CacheTable[str | None](cache, "blob-facts", version=2, value_type=str | None)
         self._readers = readers
-        self._trees: dict[tuple[object, str], SourceTree] = {}
+        self._trees: dict[tuple[Repository, str], SourceTree] = {}
 
     def read(self, units: Iterable[UnitCommits]) -> dict[str, UnitInputs]:
         """Return each unit's inputs. Raises NYL-SOURCE-INPUT for all unmatched globs and unusable files together."""
         problems = Problems()
         selections: dict[str, InputSelection] = {}
         all_units = list(units)
-        for declared in all_units:
-            checked = declared.unit
+        for commits in all_units:
             try:
-                selections[checked.name] = select_inputs(checked, declared.inputs, declared.contents, self.tree)
+                selections[commits.unit.name] = select_inputs(commits.unit, commits.inputs, commits.contents, self.tree)
             except NylError as error:
-                problems.add(checked.located(error))
+                problems.add(commits.unit.located(error))
         problems.raise_any()
         digests = self._digests(all_units, selections)
         result = {}
-        for declared in all_units:
-            checked = declared.unit
+        for commits in all_units:
             try:
-                inputs = _unit_inputs(declared, selections[checked.name], digests)
-                filtered = {source: self.tree(content).filtered for source, content in declared.contents.items()}
-                result[checked.name] = replace(inputs, filtered=filtered)
+                inputs = _unit_inputs(commits, selections[commits.unit.name], digests)
+                filtered = {source: self.tree(content).filtered for source, content in commits.contents.items()}
+                result[commits.unit.name] = replace(inputs, filtered=filtered)
             except NylError as error:
-                problems.add(checked.located(error))
+                problems.add(commits.unit.located(error))
         problems.raise_any()
         return result
 
@@ -98,9 +96,9 @@ class InputReader:
     def _digests(self, units: Iterable[UnitCommits], selections: Mapping[str, InputSelection]) -> dict[str, str | None]:
         """Return SHA-256 digests by blob ID, with None for Git LFS pointers."""
         repository_by_oid = {
-            file.oid: declared.contents[source].repository
-            for declared in units
-            for source, file in selections[declared.unit.name].files
+            file.oid: commits.contents[source].repository
+            for commits in units
+            for source, file in selections[commits.unit.name].files
             if not file.submodule
         }
         cached = self._cached_digests.get_many(repository_by_oid)
@@ -114,29 +112,30 @@ class InputReader:
         return cached | computed
 
 
-def _unit_inputs(declared: UnitCommits, selection: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
+def _unit_inputs(commits: UnitCommits, selection: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
     """Combine the selected files with their digests. Raises NYL-SOURCE-INPUT for a required Git LFS pointer."""
     hashed_files = []
     warnings = list(selection.warnings)
-    paths: dict[str, list[str]] = {source: [] for source in declared.contents}
-    for source, file in selection.ignore_files:
+    paths: dict[str, list[str]] = {source: [] for source in commits.contents}
+    for source, file in selection.ignore_files:  # The checkout needs .dockerignore, even if it is not hashed.
         paths[source].append(file.path)
     for source, file in selection.files:
         digest = digest_bytes(f"submodule {file.oid}".encode()) if file.submodule else digests[file.oid]
-        if digest is None:
-            warnings.append(raise_or_warn_about_lfs(declared.unit, selection, source, file.path))
+        if digest is None:  # a Git LFS pointer
+            warnings.append(raise_or_warn_about_lfs(commits.unit, selection, source, file.path))
             continue
         if file.symlink:
             # Distinguish a symlink from a regular file that contains the same bytes.
             digest = digest_bytes(f"symlink {digest}".encode())
+        # A file that matches a Terraform unit's globs is *unused* if the module never reads it. It is recorded with a
+        # mark that keeps it out of the execution key. It is still checked out, so a private checkout must list it.
         is_unused = (source, file.path) in selection.unused
         hashed_files.append(InputFile(file.name, digest, file.executable, source, unused=is_unused))
-        # An *unused* file matches a glob but is not in the key. A clone has it anyway; a private checkout must list it.
         if selection.is_private or not is_unused:
             paths[source].append(file.path)
-    rendered = declared.unit.rendered
+    rendered = commits.unit.rendered
     variable_names = tuple(sorted({*rendered.passthrough, *rendered.secrets}))
-    record = InputRecord(tuple(hashed_files), declared.records, variables=variable_names)
+    record = InputRecord(tuple(hashed_files), commits.records, variables=variable_names)
     return UnitInputs(
         record,
         paths={source: tuple(selected) for source, selected in paths.items()},

@@ -64,8 +64,7 @@ def template_problems(
     if template.requires_claims:
         teardown_problems = [_missing_claims_error(unit) for unit in unclaimed]
     else:
-        # A script that also runs in a declared environment may share its resources, but is often correct. So
-        # `nyl validate` does not warn about that, and only `nyl preview up` does.
+        # A Command that `dev` deploys too is often harmless, so only `nyl preview up` warns about that.
         is_real_preview = bool(name)
         also_deployed_in = _declared_environment_by_unit(project) if is_real_preview else {}
         teardown_problems = list(_sharing_warnings(unclaimed, check.units[second_name], also_deployed_in))
@@ -154,7 +153,7 @@ def _sharing_warnings(
     """Warn about each Command without claims whose teardown may destroy resources that others still use.
 
     That is possible if its teardown is the same in both samples, and does not choose its resources by NYL_ENVIRONMENT.
-    `also_deployed_in` maps a unit's name to a declared environment that has the unit too.
+    If `also_deployed_in` is `{"db": "dev"}`, removing `pr-7` may destroy dev's database, and otherwise that of `pr-8`.
     """
     for unit in unclaimed:
         if unit.name not in second_sample:
@@ -165,12 +164,14 @@ def _sharing_warnings(
             continue
         if unit.name in also_deployed_in:
             # Warn even if the samples' `values` or `env` differ, because the teardown may ignore them.
-            yield _sharing_warning(unit, f"removing a preview deletes the resources of {also_deployed_in[unit.name]}")
+            yield _cannot_tell_whether(
+                f"removing a preview deletes the resources of {also_deployed_in[unit.name]}", unit
+            )
         elif teardown_inputs(spec) == teardown_inputs(second_spec):
-            yield _sharing_warning(unit, "each preview deletes only its own resources")
+            yield _cannot_tell_whether("each preview deletes only its own resources", unit)
 
 
-def _sharing_warning(unit: CheckedUnit, question: str) -> Diagnostic:
+def _cannot_tell_whether(question: str, unit: CheckedUnit) -> Diagnostic:
     message = f"Command {unit.name} has the same teardown in every preview, so nyl cannot tell whether {question}."
     fix = f"{_CLAIM_OR_DESELECT}; then set `spec.requireClaims: true` on the template"
     return Diagnostic(Code.PREVIEW_SHARED, message, fix, Severity.WARNING, None, unit.name, unit.rendered.location)

@@ -111,6 +111,6 @@ def _default_branch_environments(workspace: Workspace) -> tuple[Environment, ...
 
 
 def default_branch_projects(workspace: Workspace) -> list[Project]:
-    """Return the project at the default branch's tip, without previews. The list is empty if there is no tip."""
+    """Return one project, that of the default branch without previews, or none if that branch does not exist."""
     remote = SourceRemote(workspace)
     return [workspace.partial_project_at(tip).with_previews({}) for tip in remote.tips(remote.default_pattern).values()]

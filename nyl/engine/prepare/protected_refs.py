@@ -68,7 +68,7 @@ def fetch_allowed_commit(remote: SourceRemote, environment: Environment, commit:
 
 def protected_patterns(remote: SourceRemote, environment: Environment) -> tuple[str, ...]:
     """Return the full patterns of the protected refs, which default to the default branch."""
-    if not remote.is_project:
+    if not remote.is_project:  # In another repository, a pinned commit must be on its `revision`.
         return ()
     if environment.protected_refs is None:
         return (remote.default_pattern,)
@@ -124,12 +124,13 @@ def _plan_advice(remote: SourceRemote, environment: Environment, commit: str, pr
     """Return the clause of a fix that names the command that plans an unprotected HEAD, or '' if there is none."""
     if commit != remote.objects.resolve("HEAD"):
         return ""
-    follows_head = environment.source == EnvironmentSource()
-    if remote.attached_branch in protected:
+    follows_head = environment.source == EnvironmentSource()  # It has no `spec.source`.
+    if remote.attached_branch in protected:  # On an unpushed `main`, advise `nyl plan --local`.
         plan = command("plan", environment.name, source=None if follows_head else "HEAD", local=True)
         return Sentence("; to preview unpushed commits, run ", plan)
     if not follows_head:
         return ""
+    # On a feature branch, advise `nyl plan --base main`.
     base = next((ref for ref in protected if ref.startswith("refs/heads/") and "*" not in ref), "main")
     branch = shlex.quote(base.removeprefix("refs/heads/"))
     plan = command("plan", environment.name, base=branch, local=isinstance(remote.refs, Offline))

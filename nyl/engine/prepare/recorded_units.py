@@ -89,7 +89,7 @@ class RecordedUnits(Struct, dict=True):
     _contents: dict[tuple[str | None, str], CommitContent] = {}  # by URL and commit
     _substitutes: dict[tuple[str, str, str], CommitContent] = {}  # by unit name, pointer and missing commit
     _source_commit: str | None = None
-    _readers: dict[object, ObjectReader] = {}  # by repository
+    _readers: dict[Repository, ObjectReader] = {}  # by repository
     _edges: "dict[tuple[str, bool], ResourceEdges]" = {}  # by the arguments of `_edges_at`
 
     def read(self, documents: Iterable[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:

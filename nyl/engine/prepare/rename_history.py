@@ -48,10 +48,10 @@ class RenameHistory(Struct):
 
     def _renames_since(self, recorded: str) -> frozenset[_Rename] | None:
         remote = SourceRemote(self.workspace)
-        tip = self.source.tip
+        tip = self.source.tip  # The source commit, or with --worktree, HEAD.
         with suppress(NylError):
             if remote.has_commit(recorded) and _connect_histories(remote, recorded, tip):
-                # List the commits that change a `movedFrom` line, and their parents, which still have a deleted one.
+                # List the commits that change a `movedFrom` line. Only a parent has a deleted line, so add the parents.
                 # Both sides of `recorded...tip` count, so that a rollback finds the renames that it undoes.
                 files = (f":(top)*{suffix}" for suffix in SUFFIXES)
                 options = ("--format=%H %P", "--no-patch", "--no-show-signature", "--full-history", "--no-textconv")
@@ -65,7 +65,7 @@ class RenameHistory(Struct):
         with suppress(NylError):  # no environment can have deployed the names in an invalid commit
             project = self.workspace.project_at(commit)
             if environment := project.environments.get(self.environment):
-                units = project.render_adding(environment, Problems()).units.values()
+                units = project.render_adding(environment, Problems()).units.values()  # skips invalid units
                 yield from (frozenset({unit.name, *unit.former_names}) for unit in units if unit.former_names)
 
 

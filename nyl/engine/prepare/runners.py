@@ -1,4 +1,4 @@
-"""Identify the *runner*: the CI job that runs nyl, by its URL, or else the user, as in `user@host`."""
+"""Identify the CI job or the user that runs nyl."""
 
 import os
 from collections.abc import Iterable, Mapping
@@ -21,8 +21,8 @@ _CI_URLS = ("CI_JOB_URL", "BUILD_URL", "CIRCLE_BUILD_URL", "BUILDKITE_BUILD_URL"
 
 def ci_run(environ: Mapping[str, str]) -> str | None:
     """Return the CI run's URL, `ci` if the URL is unknown, or None on a workstation."""
-    if environ.get("GITHUB_ACTIONS") == "true" and environ.get("GITHUB_RUN_ID"):
-        return runner_name(environ)
+    if url := _github_run_url(environ):
+        return _printable(url)
     marker = _first_value(environ, ("CI", *_CI_MARKERS))
     if marker is None or marker.lower() in ("0", "false"):
         return None
@@ -33,19 +33,23 @@ def ci_run(environ: Mapping[str, str]) -> str | None:
 
 
 def runner_name(environ: Mapping[str, str]) -> str:
-    """Return the CI attempt's URL or `user@host`, with unprintable characters replaced."""
-    return "".join(character if character.isprintable() else "?" for character in _url_or_user(environ))
+    """Return the name that nyl's state records: a GitHub Actions run's URL, or `user@host`, even on other CI."""
+    user = _first_value(environ, ("USER", "LOGNAME")) or "unknown"
+    return _printable(_github_run_url(environ) or f"{user}@{os.uname().nodename or 'localhost'}")
 
 
-def _url_or_user(environ: Mapping[str, str]) -> str:
-    if environ.get("GITHUB_ACTIONS") == "true" and environ.get("GITHUB_RUN_ID"):
-        server = environ.get("GITHUB_SERVER_URL", "")
-        repository = environ.get("GITHUB_REPOSITORY", "")
-        run = environ["GITHUB_RUN_ID"]
-        attempt = environ.get("GITHUB_RUN_ATTEMPT", "1")
-        return f"{server}/{repository}/actions/runs/{run}/attempts/{attempt}"
-    user = environ.get("USER") or environ.get("LOGNAME") or "unknown"
-    return f"{user}@{os.uname().nodename or 'localhost'}"
+def _github_run_url(environ: Mapping[str, str]) -> str | None:
+    run = environ.get("GITHUB_RUN_ID")
+    if environ.get("GITHUB_ACTIONS") != "true" or not run:
+        return None
+    server = environ.get("GITHUB_SERVER_URL", "")
+    repository = environ.get("GITHUB_REPOSITORY", "")
+    attempt = environ.get("GITHUB_RUN_ATTEMPT", "1")
+    return f"{server}/{repository}/actions/runs/{run}/attempts/{attempt}"
+
+
+def _printable(text: str) -> str:
+    return "".join(character if character.isprintable() else "?" for character in text)
 
 
 def _first_value(environ: Mapping[str, str], names: Iterable[str]) -> str | None:

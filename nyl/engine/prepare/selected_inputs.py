@@ -2,6 +2,7 @@
 
 A driver declares groups of globs (`InputFiles`), such as `vpc/*.tf`. Each group applies to one *source*: the run's
 source commit, whose key is MAIN, or the commit of a spec field, whose key is a JSON pointer such as `/source`.
+A group with `ignore` files, such as .dockerignore, lists literal directories instead, such as an image's build context.
 
 `select_inputs` first matches the globs. It then lets the driver *discover* further files, such as a local module that
 `main.tf` calls. A discovered file is *required* if the unit reads it, and *possible* if the unit may read it.
@@ -56,14 +57,14 @@ def select_inputs(
     """Select a unit's input files. Raises NYL-SOURCE-INPUT for an unmatched glob or an unusable file."""
     selection = InputSelection(is_private=inputs.private)
     paths_by_glob: dict[str, dict[str, tuple[str, ...]]] = {source: {} for source in contents}
-    for files in inputs.files:
-        content = contents[files.source]
-        found = selection.by_source.setdefault(files.source, {})
-        ignore_file = content.first_file(files.ignore)
+    for group in inputs.files:
+        content = contents[group.source]
+        found = selection.by_source.setdefault(group.source, {})
+        ignore_file = content.first_file(group.ignore)  # The first one that exists applies.
         if ignore_file is not None:
-            selection.ignore_files.append((files.source, ignore_file))
-        for glob, matched in _match_globs(files, content, tree_of(content), ignore_file).items():
-            paths_by_glob[files.source][glob] = tuple(file.path for file in matched)
+            selection.ignore_files.append((group.source, ignore_file))
+        for glob, matched in _match_globs(group, content, tree_of(content), ignore_file).items():
+            paths_by_glob[group.source][glob] = tuple(file.path for file in matched)
             found.update((file.path, file) for file in matched)
 
     def matches_in(source: str) -> DeclaredSource:
@@ -71,27 +72,27 @@ def select_inputs(
         excluded = _excluded_paths(content, globs=paths_by_glob[source])
         return DeclaredSource(tree_of(content), content.folder, paths_by_glob[source], excluded)
 
-    def discover(files: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
+    def discover(group: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
         # The driver's hook receives the matches in the source that it searches, and those in the source commit.
-        discovered = hook(matches_in(files.source), matches_in(MAIN))
-        _add_discovered(selection, unit, files, contents, discovered)
+        discovered = hook(matches_in(group.source), matches_in(MAIN))
+        _add_discovered(selection, unit, group, contents, discovered)
 
-    for files in inputs.files:
-        if files.discover is not None:
+    for group in inputs.files:
+        if group.discover is not None:
             # `call_driver_hook` reports an exception in the driver's code as NYL-DRIVER-INVALID.
-            call_driver_hook(unit.rendered, "the input files", partial(discover, files, files.discover))
+            call_driver_hook(unit.rendered, "the input files", partial(discover, group, group.discover))
     return selection
 
 
 def _match_globs(
-    files: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None
+    group: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None
 ) -> dict[str, tuple[MatchedFile, ...]]:
     """Return each glob's files, without those that a later `!` glob excludes."""
     matches: dict[str, tuple[MatchedFile, ...]] = {}
-    for glob in files.globs:
-        excluded = None if _lists_directories(files) else content.excluded_by(glob)
-        if excluded is None:  # a directory, or a glob without `!`
-            matches[glob] = _match_glob(glob, files, content, tree, ignore_file)
+    for glob in group.globs:
+        excluded = None if _lists_directories(group) else content.excluded_by(glob)
+        if excluded is None:  # Only a `!` glob excludes files. A directory or any other glob selects them.
+            matches[glob] = _match_glob(glob, group, content, tree, ignore_file)
             continue
         if not matches:
             raise NylError(
@@ -106,14 +107,14 @@ def _match_globs(
 
 
 def _match_glob(
-    glob: str, files: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None
+    glob: str, group: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None
 ) -> tuple[MatchedFile, ...]:
-    if _lists_directories(files):
+    if _lists_directories(group):
         rules = _ignore_rules(tree, ignore_file)
-        return content.below(glob, rules.ignores, files.submodules, rules.prunes)
-    if files.follow_symlinks:
-        return content.match_through_symlinks(glob, tree, files.submodules)
-    return content.match(glob, submodules=files.submodules)
+        return content.below(glob, rules.ignores, group.submodules, rules.prunes)
+    if group.follow_symlinks:
+        return content.match_through_symlinks(glob, tree, group.submodules)
+    return content.match(glob, submodules=group.submodules)
 
 
 def _ignore_rules(tree: SourceTree, ignore_file: MatchedFile | None) -> IgnoreRules:
@@ -132,14 +133,14 @@ def _ignore_rules(tree: SourceTree, ignore_file: MatchedFile | None) -> IgnoreRu
 def _add_discovered(
     selection: InputSelection,
     unit: CheckedUnit,
-    files: InputFiles,
+    group: InputFiles,
     contents: Mapping[str, CommitContent],
     found: DiscoveredInputs,
 ) -> None:
     """Add discovered files to `selection`. An unusable one is an error if it is required, and otherwise a warning."""
     selection.has_outside_inputs |= found.has_outside_inputs
     selection.exclusion = selection.exclusion or found.exclusion
-    source = files.source
+    source = group.source
     content = contents[source]
     # Sources at the same commit share a checkout, so the unit already gets a file that one of them has selected.
     # Listing it under this source too would only change the execution key.
@@ -149,8 +150,8 @@ def _add_discovered(
             already_selected.update(selected)
     for path in sorted((found.required | found.possible) - already_selected):
         if path in found.required:
-            selection.by_source[source][path] = content.file(path, files.submodules)
-        elif files.submodules and path in content.entries.submodules:
+            selection.by_source[source][path] = content.file(path, group.submodules)
+        elif group.submodules and path in content.entries.submodules:
             # Earlier nyl versions left such a submodule out of the key, so adding it would run the unit again.
             selection.warnings.append(untracked_warning(unit, _untracked_submodule(path)))
         else:
@@ -168,12 +169,12 @@ def _add_discovered(
     )
 
 
-def skipped_submodules(files: InputFiles, content: CommitContent) -> Iterator[tuple[str, list[str]]]:
+def skipped_submodules(group: InputFiles, content: CommitContent) -> Iterator[tuple[str, list[str]]]:
     """Yield each glob that could match inside submodules which are neither selected nor excluded, with their paths."""
-    if _lists_directories(files) or not content.entries.submodules:
+    if _lists_directories(group) or not content.entries.submodules:
         return
-    selected_or_excluded = content.selected_paths(files.globs) | _excluded_paths(content, files.globs)
-    for glob in files.globs:
+    selected_or_excluded = content.selected_paths(group.globs) | _excluded_paths(content, group.globs)
+    for glob in group.globs:
         if missed := [path for path in content.reached_submodules(glob) if path not in selected_or_excluded]:
             yield glob, missed
 
@@ -183,12 +184,8 @@ def untracked_warning(unit: CheckedUnit, error: NylError) -> Diagnostic:
     return replace(unit.located(error).diagnostic, code=Code.INPUT_UNTRACKED, severity=Severity.WARNING)
 
 
-def _lists_directories(files: InputFiles) -> bool:
-    """Return whether the globs are literal directories, such as an image's build context.
-
-    That is the case if `files.ignore` names ignore files, such as .dockerignore. The first one that exists applies.
-    """
-    return bool(files.ignore)
+def _lists_directories(group: InputFiles) -> bool:
+    return bool(group.ignore)
 
 
 def _excluded_paths(content: CommitContent, globs: Iterable[str]) -> frozenset[str]:

@@ -1,8 +1,8 @@
 """Provide the *slots* in which units run: working directories that serve one unit at a time, and keep their checkouts.
 
 A command opens one `slot_pool`. To run a unit, it takes a free slot with `SlotPool.slot`, and `Slot.prepare` resets
-that slot to the unit's checkouts. There is one for each commit that the unit reads, and `MAIN` is the key of the source
-commit. A checkout is a clone, or is *partial*, with only some paths and no `.git`.
+that slot to the unit's checkouts. Suppose that `db` has `source: {path: vpc, revision: v1}`. It has two *sources*, the
+run's source commit (MAIN) and `v1`, so the result is like `{MAIN: Path("slot-0/0"), "/source": Path("slot-0/1")}`.
 """
 
 import os
@@ -54,7 +54,7 @@ class Slot(Struct):
     def prepare(
         self, unit_checkouts: UnitCheckouts, *, all_submodules: bool = True, check_filters: bool = True
     ) -> dict[str, Path]:
-        """Reset the slot to a unit's checkouts. Return the directory to which each source's paths refer.
+        """Reset the slot to a unit's checkouts. Return the project's directory in each source's checkout.
 
         Without `all_submodules`, only the submodules among the unit's inputs are checked out. With `check_filters`,
         raises NYL-SOURCE-INPUT if an input file is encrypted.
@@ -62,8 +62,8 @@ class Slot(Struct):
         requests = enumerate(unit_checkouts.layout.requests)
         roots = [self._checkout(index, request, all_submodules, check_filters) for index, request in requests]
         index_by_source = unit_checkouts.layout.places
-        contents = unit_checkouts.contents
-        return {source: roots[index] / contents[source].folder for source, index in index_by_source.items()}
+        commits = unit_checkouts.contents
+        return {source: roots[index] / commits[source].folder for source, index in index_by_source.items()}
 
     def watch_reads(self, unit_checkouts: UnitCheckouts) -> "Watch | None":
         """Record which files are read in the prepared checkout of the source commit, until its next reset.
@@ -80,30 +80,26 @@ class Slot(Struct):
                 for checkout in self.checkouts.values():
                     checkout.close()
                 self.checkouts.clear()
-                self._reset_empty_directory("")
+                self._reset_empty_directory("")  # A unit without a checkout may have written files there.
 
     def _checkout(self, index: int, request: CheckoutRequest, all_submodules: bool, check_filters: bool) -> Path:
         if request.paths == ():
             return self._reset_empty_directory(request.content.folder)
-        repository = request.content.repository
         key = _checkout_key(index, request)
         if key not in self.checkouts:
             from nyl.git.worktree.checkouts import CheckoutSlot
 
-            self.checkouts[key] = CheckoutSlot(self.folder / str(len(self.checkouts)), repository, self.environ)
-        clones = request.with_filter_settings(request.clones(all_submodules=all_submodules))
-        # These files pass through a Git filter. Leave out those that the unit may read as Git has stored them.
-        filtered = {
-            path: result
-            for path, result in request.filtered_contents(clones).items()
-            if isinstance(result, bytes) or not result.uses_stored_content
-        }
+            directory = self.folder / str(len(self.checkouts))
+            self.checkouts[key] = CheckoutSlot(directory, request.content.repository, self.environ)
+        # The top-level repository and its submodules.
+        repositories = request.with_filter_settings(request.clones(all_submodules=all_submodules))
+        replaced = request.replaced_files(repositories)  # For example, the files that git-crypt decrypts.
         if check_filters:
-            request.check_inputs(filtered)
-        return self.checkouts[key].reset(request.content.commit, request.paths_with_attributes, clones, filtered)
+            request.check_inputs(replaced)
+        return self.checkouts[key].reset(request.content.commit, request.paths_with_attributes, repositories, replaced)
 
     def _reset_empty_directory(self, project_folder: str) -> Path:
-        """Recreate `empty/` with an empty project directory, for a unit whose partial checkout has no paths."""
+        """Recreate `empty/` with an empty project directory, for a unit that needs no files."""
         from nyl.git.worktree.scans import remove
 
         root = self.folder / "empty"
@@ -147,7 +143,7 @@ class SlotPool:
             yield slot
 
     def secondary(self) -> "SlotPool":
-        """Return as many further slots, for programs that run while a unit occupies its own."""
+        """Return a second pool, for policies. In this one, they could wait forever for the slots of their own units."""
         with self._lock:
             self._secondary = self._secondary or SlotPool(self._make_folder, self._count, self._environ)
             return self._secondary
@@ -160,5 +156,5 @@ class SlotPool:
 
 
 def _checkout_key(index: int, request: CheckoutRequest) -> tuple[int, Path, bool]:
-    # A partial checkout has a separate directory, so that it does not discard the clone of the whole commit.
-    return index, request.content.repository.common_dir, request.is_clone
+    # A checkout of only some paths has a separate directory, so that it does not discard that of the whole commit.
+    return index, request.content.repository.common_dir, request.is_full

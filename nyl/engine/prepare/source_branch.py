@@ -1,4 +1,11 @@
-"""Find the branch of a source commit, and the newer commits on it."""
+"""Find the branch of a source commit, and the newer commits on it.
+
+A commit can be on several protected refs, so they are fetched and searched in groups, the likeliest first. Suppose that
+`main` and `release/*` are protected, and a job runs at commit A of `release/1`:
+
+1. The first group is the checkout's branch. If `release/1` has moved on to B, the result is B.
+2. If that branch was merged and deleted, the second group has all protected refs. The result is then the tip of `main`.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
@@ -10,13 +17,10 @@ from nyl.project.resources import Environment
 
 
 def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_of: str | None) -> dict[str, str]:
-    """Fetch the tips to which a protected source commit's branch has moved on, and map each tip to its ref.
+    """Fetch the tips that are ahead of a commit on its branch, such as `{B: "refs/heads/release/1"}`.
 
-    For example, if `commit` is on the default branch, which has since moved to commit B, the result is `{B: "HEAD"}`.
-
-    A commit can be on several branches. `_candidate_tip_groups` yields them, the likeliest first, and the first group
-    that contains the commit is used. `as_of` is the commit of nyl's state that the run has read. A tip that was fetched
-    before it is fetched again, because the state may record the deployment of a newer commit.
+    `as_of` is the state commit that the run has read. A ref that was fetched earlier than that state is fetched again,
+    because the state may record the deployment of a newer commit.
     """
     for group in _candidate_tip_groups(remote, environment, commit, as_of):
         refs_at_commit = {ref for ref, tip in group if tip == commit}
@@ -34,7 +38,7 @@ def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_o
 
 
 def likeliest_refs(remote: SourceRemote, environment: Environment, commit: str) -> list[str]:
-    """Return the checkout's branch if it is protected, or else the protected refs that a search found at the commit."""
+    """Return the checkout's branch if it is protected, or else the protected refs known to point to the commit."""
     patterns = protected_patterns(remote, environment)
 
     def protected(refs: Iterable[str]) -> list[str]:
@@ -57,9 +61,8 @@ def _candidate_tip_groups(
     if (revision := environment.source.revision) is not None:
         yield [(revision, tip) for tip in remote.revision_tips(revision, as_of)[:1]]
         return
-    # Otherwise, try the checkout's branch first, or the refs that are already known to point to the commit.
     yield read(likeliest_refs(remote, environment, commit))
-    # Then try all protected refs, as for a merged feature branch. List globs only if no named ref is at the commit.
+    # The second group has all protected refs. Globs are listed only if no named ref is at the commit.
     patterns = protected_patterns(remote, environment)
     tips = read([pattern for pattern in patterns if "*" not in pattern])
     if all(tip != commit for _, tip in tips):
@@ -69,4 +72,4 @@ def _candidate_tip_groups(
 
 
 def _is_branch(ref: str) -> bool:
-    return ref == "HEAD" or ref.startswith("refs/heads/")
+    return ref == "HEAD" or ref.startswith("refs/heads/")  # The remote's HEAD is its default branch.

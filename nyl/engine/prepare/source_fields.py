@@ -83,8 +83,8 @@ class UnitSources(Struct, dict=True):
             if field.commit is None:
                 self._commits[key] = remote.revision(field.revision)
             else:
-                self._commits[key] = remote.pinned(field.commit, field.revision)
-                _check_unit_pin(self.environment, remote, field.commit, field.revision)
+                self._commits[key] = remote.pinned(field.commit, field.revision)  # This only fetches the commit.
+                _require_on_revision(self.environment, remote, field.commit, field.revision)
         return self._commits[key]
 
     def _remote(self, url: str | None) -> SourceRemote:
@@ -102,9 +102,6 @@ def repository_url(
     return named_repository(source.repository_ref, repositories, location).url
 
 
-def _check_unit_pin(environment: Environment, remote: SourceRemote, commit: str, revision: str) -> None:
-    """Raise NYL-SOURCE-UNREACHABLE unless a source field's `revision` contains its pinned `commit`.
-
-    In the project's repository, a protected ref also suffices.
-    """
+def _require_on_revision(environment: Environment, remote: SourceRemote, commit: str, revision: str) -> None:
+    """Raise NYL-SOURCE-UNREACHABLE unless `revision`, or a protected ref of the project, contains a pinned commit."""
     require_reachable(remote, environment, commit, [revision])

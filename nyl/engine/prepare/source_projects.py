@@ -1,8 +1,8 @@
-"""Give drivers the whole project at a commit, and share what they open for the rest of the command.
+"""Give drivers the whole project at a commit, and keep what they load from it for the rest of the command.
 
 A KubernetesPublication renders manifests in a `RenderSession`, and pushes them to the Git branch that a `Publication`
-describes. Its driver does both through the `SourceProject` that `SourceProjects.at` returns. That is a set of
-callbacks, which `_create_project` binds to the private methods after it. Those import the Kubernetes code lazily.
+describes. Its driver does both through a `SourceProject`, a set of callbacks. Each private method below implements the
+callback of the same name, and imports the Kubernetes code only when it is called.
 
 Charts may be downloaded with secrets. `secrets_from` names their environment, or is None for shared secrets.
 """
@@ -50,7 +50,7 @@ class SourceProjects:
         return self._projects[key]
 
     def resource_edges(self, project: Project, commit: str) -> "ResourceEdges":
-        """Return a commit's inferred dependencies. Its environments share them, as a unit may read any one's state."""
+        """Return the dependencies that a commit's files imply. All environments at that commit share one analysis."""
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
@@ -76,40 +76,35 @@ class SourceProjects:
             cache=self._workspace.cache,
             own_url=self._own_url(),
             committer=self._committer,
-            incarnation=self._find_tree_owner,
-            state_of=self._state_location,
-            exclusively=self._branch_lock,
+            incarnation=self._incarnation,
+            state_of=self._state_of,
+            exclusively=self._exclusively,
             check_project=self._check_project,
             clock=self._workspace.clock,
-            checked_out=partial(self._checked_out_project, secrets_from),
+            checked_out=partial(self._checked_out, secrets_from),
             peek_publication=self._peek_publication,
         )
 
-    def _checked_out_project(self, secrets_from: str | None) -> SourceProject | None:
+    def _checked_out(self, secrets_from: str | None) -> SourceProject | None:
+        """Return the project at HEAD, which can be newer than a promoted source commit."""
         head = self._workspace.head
-        return None if head is None else self.at(head, secrets_from)
+        return None if head is None else self.at(head, environment=secrets_from)
 
     def _open_session(self, commit: str, secrets_from: str | None) -> "RenderSession":
-        from nyl.engine.prepare.publications import commit_session
+        from nyl.engine.prepare.publications import commit_session, open_carry_files
         from nyl.kubernetes.declared.session import RenderOptions
 
         with self._sessions_lock:  # parallel units call this concurrently
             if not self._workspace.project_at(commit).config.helm_repositories:
                 secrets_from = None  # No chart needs a secret, so all environments can share one session.
             if (commit, secrets_from) not in self._sessions:
+                if self._carry_files is None:  # It reads the untracked build outputs that a render needs.
+                    self._carry_files = open_carry_files(self._workspace)
                 options = RenderOptions(offline=self._workspace.is_local)
-                session = commit_session(self._workspace, commit, options, self._open_carry_files())
+                session = commit_session(self._workspace, commit, options, self._carry_files)
                 secrets = project_secrets(self._workspace, secrets_from)
                 self._sessions[commit, secrets_from] = replace(session, secrets=secrets)
             return self._sessions[commit, secrets_from]
-
-    def _open_carry_files(self) -> "CarryFiles":
-        """Return the reader of *carry files*: untracked build outputs that a render reads from the working tree."""
-        if self._carry_files is None:
-            from nyl.engine.prepare.publications import open_carry_files
-
-            self._carry_files = open_carry_files(self._workspace)
-        return self._carry_files
 
     def _open_publication(self, publication: "Publication") -> "PublishedFolder":
         """Fetch the published manifests on every call, unlike `_peek_publication`."""
@@ -123,15 +118,16 @@ class SourceProjects:
 
         return peek_publication(self._workspace, publication)
 
-    def _branch_lock(self, publication: "Publication") -> Lock:
+    def _exclusively(self, publication: "Publication") -> Lock:
         """Return the lock that keeps this process's units from pushing to the same branch concurrently."""
         from nyl.git.config import comparable_url
 
-        repository = publication.repository
-        url = repository.pushed_to if repository else own_place(self._workspace.repository)
+        other_repository = publication.repository  # None if the branch is in the project's repository.
+        url = other_repository.pushed_to if other_repository else own_place(self._workspace.repository)
         return self._branch_locks.setdefault((comparable_url(url), publication.revision), Lock())
 
     def _own_url(self) -> str | None:
+        """Return the project's URL without credentials, in a form that is the same in every clone."""
         from nyl.git.config import shared_url
 
         url = project_url(self._workspace.repository)
@@ -143,7 +139,7 @@ class SourceProjects:
         identity = commit_identity(self._workspace, self._author)
         return CommitAuthor(identity, self._workspace.clock.now().epoch_seconds)
 
-    def _find_tree_owner(self, index: "Index") -> Incarnation:
+    def _incarnation(self, index: "Index") -> Incarnation:
         """Look up whether the unit that published some manifests, according to their index, still exists."""
         from nyl.engine.prepare.tree_owner import find_owner
 
@@ -155,7 +151,8 @@ class SourceProjects:
 
         check_published_project(self._workspace, target, published)
 
-    def _state_location(self, environment: str) -> "OwnerPlace | None":
+    def _state_of(self, environment: str) -> "OwnerPlace | None":
+        """Return the repository, ref and path of an environment's state, which published manifests record."""
         from nyl.engine.prepare.tree_owner import owner_place
 
         declared = self._workspace.worktree.environments.get(environment)

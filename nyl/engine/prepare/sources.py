@@ -1,7 +1,7 @@
-"""Select an environment's source commit, and find the newer commits of its branch.
+"""Select an environment's source commit.
 
 Suppose that `prod` has `source: {revision: stable}`. `watch_sources` *watches* `stable`: it adds it to the first fetch,
-which thus serves all environments. `decide_source` then returns its *tip*, the commit that it points to:
+which thus serves all environments. `decide_source` then returns the commit that `stable` points to:
 
 | The environment has | Source commit | Must be on |
 | --- | --- | --- |
@@ -12,7 +12,7 @@ which thus serves all environments. `decide_source` then returns its *tip*, the 
 | None of these | HEAD | A protected ref |
 
 The *protected refs* are `spec.protectedRefs`, or else the default branch. `allowUnprotectedSource` turns their check
-off, except in the second row. During a run, `newer_tips` tells whether the commit's branch has moved on.
+off, except in the second row.
 """
 
 from collections.abc import Iterable, Iterator
@@ -45,7 +45,7 @@ class Source(Struct, frozen=True):
     override: str | None = None
     snapshot: WorktreeSnapshot | None = None
     is_proposal: bool = False
-    """Whether the commit is planned but not deployed: that of `proposal`, or another, such as a base branch's tip."""
+    """Whether the commit is only planned, never deployed. That includes a base branch, which has no `proposal`."""
     promotion: PromotionRecord | None = None
     """The record of the promotion that supplied the commit, if any."""
     proposal: Proposal | None = None
@@ -58,7 +58,7 @@ class Source(Struct, frozen=True):
 
     @property
     def tip(self) -> str:
-        """The commit to use for questions of ancestry: `commit`, or the one that a snapshot was taken on top of."""
+        """The source's last commit in Git history: `commit`, or with --worktree the HEAD under the snapshot."""
         return (self.snapshot.base if self.snapshot else None) or self.commit
 
     @property
@@ -85,16 +85,17 @@ class Source(Struct, frozen=True):
 def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> None:
     """Add the refs that select and protect the environments' source commits to the first fetch."""
     remote = SourceRemote(workspace)
-    if remote.reads_only_local_refs:
+    if remote.reads_only_local_refs:  # There is no remote, or the command has --local.
         return
+    default_branch = remote.default_pattern
     if workspace.config.secrets.uses_sops:
-        remote.watch([remote.default_pattern, *remote.branch_names])  # `SecretsFile` looks there for newer secrets
+        remote.watch([default_branch, *remote.branch_names])  # It or the checkout's branch may have newer secrets.
     for environment in environments:
         revision = environment.source.revision
         remote.watch(() if environment.allow_unprotected_source else protected_patterns(remote, environment))
         if revision is not None:
-            # `check_source` reads the default branch, to stop an old job if `spec.source` has changed there since.
-            remote.watch([remote.default_pattern], revision)
+            # An old job is stopped if `spec.source` has since changed on the default branch.
+            remote.watch([default_branch], revision)
 
 
 def decide_source(workspace: Workspace, environment: Environment, override: str | None) -> Source:
@@ -158,7 +159,7 @@ def as_squashed(workspace: Workspace, source: Source) -> str:
 
 
 def allowed_tips(workspace: Workspace, environment: Environment) -> Iterator[str]:
-    """Yield an environment's source commit if it has one, then fetch and yield the other refs that it may run from."""
+    """Yield the commits in which to look for a unit's declaration: the source commit, then each allowed ref's tip."""
     remote = SourceRemote(workspace)
     with suppress(NylError):
         commit = decide_source(workspace, environment, override=None).commit

@@ -2,6 +2,7 @@
 
 Suppose that `shop/nyl.toml` and `blog/nyl.toml` both declare `dev`, so that both would use `nyl/dev/desired`. `shop`
 writes first, and `record` puts its path into state.yaml. When `blog` then opens that state, `check` rejects it.
+Early versions of nyl did not write that `project` field, so `check` infers the owner of a state that lacks it.
 """
 
 from nyl.core.codes import Code
@@ -16,40 +17,39 @@ from nyl.state.model.snapshot import StateSnapshot
 
 
 class WorkspaceOwner:
-    """The workspace's project as the `StateOwner` of the state at one location. That state's store calls it."""
+    """Compares the workspace's project with the owner of the state at `location`."""
 
     def __init__(self, workspace: Workspace, location: StateLocation) -> None:
         self._workspace = workspace
         self._location = location
-        self._ownership = ProjectOwnership(workspace)
+        self._projects = ProjectOwnership(workspace)
 
     def record(self) -> Data:
         """Return the `project` field of state.yaml."""
-        own = project_identity(self._workspace)
-        fields = {"path": f"/{own.path}", "repository": own.repository, "commit": self._workspace.head}
+        identity = project_identity(self._workspace)
+        fields = {"path": f"/{identity.path}", "repository": identity.repository, "commit": self._workspace.head}
         return {name: value for name, value in fields.items() if value}
 
     def is_recorded(self, record: StateRecord) -> bool:
-        """Return False if the `project` field of state.yaml needs the project's current path or URL."""
-        # Only `nyl preview up` updates that field in a preview's state.
-        is_preview = self._location.is_disposable
+        """Return whether state.yaml (`record`) can keep its `project` field, which a move or rename outdates."""
+        is_preview = self._location.is_disposable  # Only `nyl preview up` updates the field in a preview's state.
         return is_preview or _recorded_project(record) == project_identity(self._workspace)
 
     def check(self, snapshot: StateSnapshot) -> None:
         """Raise NYL-STATE-FOREIGN if the state belongs to another project. A moved or renamed project is accepted."""
         name = snapshot.environment
         commits = self._source_commits(snapshot)
-        was_initialized_elsewhere = "repository" in snapshot.record.location
-        in_project_repository = self._location.repository is None and not was_initialized_elsewhere
+        # If the workspace and the owner both keep the state with their sources, they share one repository.
+        has_separate_repository = self._location.repository is not None or "repository" in snapshot.record.location
         has_units_or_runs = bool(snapshot.desired or snapshot.runs)
-        owner = RecordedOwner(
+        recorded_owner = RecordedOwner(
             project=_recorded_project(snapshot.record) or ProjectIdentity(self._inferred_path(snapshot, commits)),
             commits=commits,
-            in_own_repository=in_project_repository,
+            in_own_repository=not has_separate_repository,
             is_declared_by=lambda project: self._is_declared_by(project, name),
             is_empty=not has_units_or_runs,
         )
-        conflict = self._ownership.conflict(owner)
+        conflict = self._projects.conflict(recorded_owner)
         if conflict is not None:
             declared = self._workspace.worktree.environments.get(name)
             raise NylError(
@@ -63,17 +63,17 @@ class WorkspaceOwner:
             )
 
     def _source_commits(self, snapshot: StateSnapshot) -> tuple[str, ...]:
-        """Return the distinct source commits that a state records, starting with the environment's own."""
-        record = snapshot.record
+        """Return the distinct source commits that a state records, starting with that of the whole environment."""
+        state_yaml = snapshot.record
         commits: list[str | None] = []
-        if record.preview:
-            commits.append(record.preview.source_commit)
+        if state_yaml.preview:
+            commits.append(state_yaml.preview.source_commit)
         if snapshot.environment_record:
             commits.append(snapshot.environment_record.source_commit)
         commits += (document.source_commit for document in snapshot.desired.values())
-        runs = (run.record for run in snapshot.runs.values())
-        commits += (run.source_commit for run in runs if not is_foreign(run, self._location, record))
-        commits.append((record.project or {}).get("commit"))
+        runs = (run.record for run in snapshot.runs.values())  # Another state may share these run refs.
+        commits += (run.source_commit for run in runs if not is_foreign(run, self._location, state_yaml))
+        commits.append((state_yaml.project or {}).get("commit"))
         # A command that has no source commit records an ID of only zeros.
         return tuple(dict.fromkeys(commit for commit in commits if commit and commit.strip("0")))
 
@@ -83,17 +83,16 @@ class WorkspaceOwner:
         The first of `commits` that has a project decides. Of several projects, the one that best matches the state
         wins, and the workspace's project wins a tie.
         """
-        own_path = self._workspace.project_folder
-        ownership = self._ownership
+        workspace_path = self._workspace.project_folder
         for commit in commits:
-            paths = ownership.project_paths(commit)
+            paths = self._projects.project_paths(commit)
             if len(paths) == 1:
                 return paths[0]
             if paths:
-                scores = {path: self._match_count(ownership.project_in(commit, path), snapshot) for path in paths}
-                best = max(paths, key=lambda path: (scores[path], path == own_path))
-                return best if scores[best] else own_path
-        return own_path
+                scores = {path: self._match_count(self._projects.project_in(commit, path), snapshot) for path in paths}
+                best = max(paths, key=lambda path: (scores[path], path == workspace_path))
+                return best if scores[best] else workspace_path
+        return workspace_path
 
     def _match_count(self, project: Project | None, snapshot: StateSnapshot) -> int:
         """Return the number of recorded facts that a project's declarations reproduce."""

@@ -48,6 +48,6 @@ def retained_in_checkout(
             if declaration.policy is not DeletionPolicy.RETAIN:
                 continue
             # If `source` has inherited this Retain, its own history decides. It may have removed the Retain on purpose.
-            if source is None or not history.inherited(document.unit, commit, source):
+            if source is None or not history.has_inherited_retain(document.unit, commit, source):
                 yield document.unit.name
                 break

@@ -89,7 +89,7 @@ class RemovalEvidence:
 
         recorded_policy = policy_of(document.resolved_spec)
         newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
-        has_inherited_retain = partial(self._history.inherited, unit)
+        has_inherited_retain = partial(self._history.has_inherited_retain, unit)
         # If these policies disagree, Retain wins, unless a commit had the Retain and changed it to Teardown. An old
         # branch that never had it cannot remove it. The result is None if it depends on an invalid declaration.
         policy = decide_policy(
