@@ -43,7 +43,7 @@ from nyl.engine.removal.teardown_requests import (
 )
 from nyl.engine.removal.teardown_warnings import waiting_warnings
 from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
-from nyl.engine.resolution.dead_runs import load_ledger
+from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.repeat_commands import redeploy_command
 from nyl.engine.rules.requested_teardowns import TeardownIntent, owned_kinds, rejected_teardowns

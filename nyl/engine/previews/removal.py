@@ -42,7 +42,7 @@ from nyl.engine.previews.corrections import corrections_at
 from nyl.engine.previews.leftovers import late_run_warnings, leftover_warnings
 from nyl.engine.previews.records import combined, write_record
 from nyl.engine.removal.teardowns import lifecycle_work
-from nyl.engine.resolution.dead_runs import load_ledger
+from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.attempts import attempts_of, for_teardown, with_teardown_copy, without_attempts
 from nyl.engine.rules.claim_conflicts import SEPARATE_PREVIEW

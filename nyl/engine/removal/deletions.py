@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.removal.leaving import LifecycleChanges
-from nyl.engine.removal.teardown_results import TeardownRecord, remaining_resources
+from nyl.engine.removal.teardown_record import TeardownRecord, remaining_resources
 from nyl.engine.rules.declarations import RecordedKinds, spared_since
 from nyl.engine.rules.holds import HeldDeclaration, describe_held_unit, with_pending
 from nyl.engine.rules.ledger import Ledger

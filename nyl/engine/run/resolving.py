@@ -24,10 +24,10 @@ from nyl.engine.removal.readers import declared_readers
 from nyl.engine.removal.removal_checks import check_removals
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.removal.twins import record_twins
-from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.resolution.former_units import recall_former_units
+from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.resolution.producers import UpstreamOutcome
 from nyl.engine.resolution.resolver import Resolver, SourceFacts
 from nyl.engine.rules.decision import DecisionStatus

@@ -18,7 +18,8 @@ from nyl.engine.removal.leaving import (
     with_request,
 )
 from nyl.engine.removal.leaving_reports import recorded_before
-from nyl.engine.removal.teardown_results import as_recorded, driver_options, remaining_resources, teardown_checkpoint
+from nyl.engine.removal.teardown_record import remaining_resources
+from nyl.engine.removal.teardown_results import as_recorded, driver_options, teardown_checkpoint
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.lifecycle import LifecycleChange
