@@ -34,7 +34,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.secrets_files import check_recorded_secrets
 from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.resolution.dead_runs import imported_state
+from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
 from nyl.engine.rules.exec_repairs import (
     repair_of,
     require_repairable,
@@ -159,10 +159,8 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     identity = commit_identity(workspace, operation.author)
     (unit,) = named_units(operation.environment, (request.unit,))
     store = state_of(workspace, operation.environment)
-    # `imported_state` normally reads nyl's state without the lease. If it finds a dead run, it calls `take_lease`,
-    # which waits until another command has imported that run, or fails.
     take_lease = partial(take, workspace, store, operation, identity)
-    snapshot = imported_state(store, workspace.clock.now(), take_lease)
+    snapshot = read_state_or_wait_for_import(store, workspace.clock.now(), take_lease)
     document = require_repairable(snapshot, unit, lambda desired: _supports_exec(workspace, desired))
     units = RecordedUnits(workspace, operation.environment, store.access.repository, request.source)
     recorded_unit = units.read((document,))[unit]

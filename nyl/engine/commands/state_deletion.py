@@ -19,7 +19,7 @@ from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.environment_lookup import declared_environment, for_deletion, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.removal.teardowns import Teardowns
-from nyl.engine.resolution.dead_runs import imported_state
+from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
 from nyl.engine.rules.teardown import TeardownStatus
 from nyl.engine.run.state_operations import DraftTransition, StateChange, StateOperation, operate, take
 from nyl.state.model.documents import LifecycleState
@@ -73,9 +73,8 @@ def _check_before_decommission(workspace: Workspace, operation: StateOperation) 
         identity = commit_identity(workspace, operation.author)
         store = state_of(workspace, operation.environment)  # raises for an unknown name, but accepts a preview
     declared_environment(workspace, operation.environment)  # raises for a preview
-    # A dead run may have left units uncertain, which a person must review before they are destroyed. `imported_state`
-    # raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED for such a run. The state that it returns is not needed.
-    imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
+    # A dead run may have left units uncertain, which a person must review before they are destroyed.
+    read_state_or_wait_for_import(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
 
 
 def _check_deletable(teardowns: Teardowns) -> None:

@@ -60,7 +60,7 @@ from nyl.engine.prepare.runners import runner_name
 from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.units import recovery_policy
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.resolution.dead_runs import imported_state
+from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
 from nyl.engine.rules.attempts import predates_clone_checkouts
 from nyl.engine.rules.attestation_advice import failed_attestations
 from nyl.engine.rules.attestation_status import environment_attestation_reports, unit_attestation_reports
@@ -157,10 +157,9 @@ class _Verifier:
 
     def report(self) -> Job[EnvironmentReport]:
         """Run the drivers' checks and write new findings. If cancelled, raise NYL-RUN-CANCELLED without writing."""
-        # Findings cannot be recorded while a dead run awaits its import. If `imported_state` finds such a run, it calls
-        # `take_lease`, which either waits until another command has imported the run, or raises an error.
+        # Findings cannot be recorded while a dead run awaits its import.
         take_lease = partial(self._transaction.take, progress=None)
-        snapshot = imported_state(self._store, self._workspace.clock.now(), take_lease)
+        snapshot = read_state_or_wait_for_import(self._store, self._workspace.clock.now(), take_lease)
         results = yield from self._check_units(snapshot)
         results = results.with_state(snapshot)
         if self._workspace.cancelled():

@@ -5,12 +5,13 @@ no longer provides. Otherwise, it warns about the scripts that run again, such a
 A `Survey` compares the units of v1 (`prepared`) with prod's state (`snapshot`). Its `resolutions` have their statuses.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command, listed
 from nyl.core.text import enumerated
+from nyl.engine.model.references import Reference
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
@@ -23,6 +24,7 @@ from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
 from nyl.engine.rules.recovery_steps import retry_command
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.project.resources import Environment
+from nyl.project.units import UnitAddress
 from nyl.state.model.documents import ConditionState, Work
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
@@ -67,8 +69,23 @@ def _producer_errors(states: States, survey: Survey) -> Iterator[NylError]:
         required_from_other_environments = unit.foreign & unit.required
         for address in sorted(required_from_other_environments, key=str):
             references = (reference for reference in unit.references if reference.producer == address)
-            if obstacle := producers.lasting_obstacle(address, references):
+            if obstacle := _lasting_obstacle(producers, address, references):
                 yield _undeployable(survey, unit, obstacle)
+
+
+def _lasting_obstacle(
+    producers: ForeignProducers, address: UnitAddress, references: Iterable[Reference]
+) -> Unavailable | None:
+    """Return why a producer, or a value that `references` read, will not become available without a change."""
+    producer = producers(address)
+    if isinstance(producer, Unavailable):
+        return producer if producer.is_lasting else None
+    for reference in references:
+        try:
+            producer.value(reference)
+        except NylError:
+            return producers.lost_value(reference, producer)
+    return None
 
 
 def _undeployable(survey: Survey, unit: CheckedUnit, obstacle: Unavailable) -> NylError:

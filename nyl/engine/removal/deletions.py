@@ -78,7 +78,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def never_ran(self, name: str) -> bool:
         """Return whether a decided unit was deleted without a teardown, because it never ran."""
-        return name in self.record.unused
+        return name in self.record.never_ran
 
     def is_torn_down_although_declared(self, name: str) -> bool:
         """Return whether a started or requested teardown will continue although the unit is declared."""

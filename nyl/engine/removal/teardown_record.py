@@ -11,7 +11,7 @@ from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
 
 
 class TeardownRecord(Struct):
-    """A run's decisions and results for each leaving unit, for its report and its transition commit."""
+    """A run's decisions and results, by unit name."""
 
     decisions: dict[str, TeardownDecision] = {}
     effects: dict[str, LeavingEffect] = {}
@@ -28,13 +28,10 @@ class TeardownRecord(Struct):
     confirmed: dict[str, str] = {}
     """Unit -> how the wait for its resources to disappear ended, such as by an operator's confirmation."""
     errors: dict[str, NylError] = {}
-    overridable: set[str] = field(default_factory=set)
-    """Units with a consumer that stays in another environment. Their warning suggests --allow-dependents.
-
-    A consumer that is leaving its environment should be torn down first instead.
-    """
-    unused: set[str] = field(default_factory=set)
-    """Units that were dropped without a teardown because they never ran."""
+    kept_for_foreign_consumer: set[str] = field(default_factory=set)
+    """Units with a consumer that stays in another environment. Their warning suggests --allow-dependents."""
+    never_ran: set[str] = field(default_factory=set)
+    """Units that were dropped without a teardown."""
     observed: dict[str, ObservedUnit | None] = {}
     """Each decided unit's last observed document, which may have been imported from a dead run."""
     previews: dict[str, tuple[str, ...]] = {}
@@ -51,7 +48,7 @@ class TeardownRecord(Struct):
         return self.effects.get(document.unit.name) or kinds.leaving_effect(document)
 
     def note_end(self, name: str, ended: Checkpoint) -> None:
-        """Copy the details of a completed teardown from its checkpoint, `ended`."""
+        """Fill in `confirmed` and `incomplete` from the checkpoint of a completed teardown."""
         if ended.confirmed:
             self.confirmed[name] = ended.confirmed
         if ended.incomplete:

@@ -1,15 +1,13 @@
-"""Record the outcome of a teardown, and collect a run's deletions for its report.
+"""Turn the outcome of a driver's teardown into a checkpoint.
 
-Suppose that a run tears down `db`. `driver_options` instructs the driver, and its outcome then becomes a checkpoint:
+Suppose that a run tears down `db`. `driver_options` instructs the driver, which returns one of these outcomes:
 
 | Outcome | Checkpoint from | It records |
 | --- | --- | --- |
 | `Removed` | `teardown_checkpoint` | The removal, and the resources that may remain |
 | `Waiting` | `teardown_checkpoint` | The progress from which a later run continues |
-| `Failed` before it destroyed anything | `unstarted_checkpoint` | No failure, so the teardown stays pending |
-| Any other failure, or `Uncertain` | `as_recorded`, then `teardown_checkpoint` | A condition |
-
-The run's `TeardownRecord` keeps the decision and the result for each leaving unit.
+| `Failed` without effects, and no earlier run began the teardown | `unstarted_checkpoint` | No failure |
+| Any other `Failed`, or `Uncertain` | `with_failed_plan_as_start`, then `teardown_checkpoint` | A condition |
 """
 
 from nyl.core.clock import Instant
@@ -35,15 +33,15 @@ def driver_options(document: DesiredUnit, observed: ObservedUnit | None, *, allo
 
 
 def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | None) -> Checkpoint:
-    """Build a teardown's checkpoint. An unfinished teardown keeps its receipt and progress."""
+    """Build a teardown's checkpoint. It keeps the receipt from `recorded`, the unit's previous observed document."""
     document = ended.started.document
     outcome = ended.outcome
     receipt = recorded.receipt if recorded else None
     match outcome:
         case Removed():
             observed = ObservedUnit(document.unit, receipt)
-            obstacles_known_in_advance = document.readiness
-            reasons = (*obstacles_known_in_advance, outcome.incomplete)
+            # The driver reports why resources may remain both in advance (`readiness`) and in its outcome.
+            reasons = (*document.readiness, outcome.incomplete)
             incomplete = "; ".join(reason for reason in reasons if reason)
             confirmed = outcome.confirmed or _confirmed_by(document)
             return Checkpoint(observed, work=Work.TEARDOWN, removed=True, incomplete=incomplete, confirmed=confirmed)
@@ -60,30 +58,29 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
 def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -> Checkpoint:
     """Build the checkpoint of a teardown that failed before its destructive step.
 
-    The failure is not recorded as a condition, which would make the unit run again if it is restored. It would also
-    replace the condition of the unit's last execution.
+    The teardown stays pending. A condition would make the unit run again if it is declared again, and would replace
+    the condition of its last execution.
     """
     observed = without_teardown_condition(recorded or ObservedUnit(document.unit))
     return Checkpoint(observed, effects=False, work=Work.TEARDOWN)
 
 
-def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
-    """Return the result to record for a teardown, in which a failed plan has the category START, not EXECUTION.
+def with_failed_plan_as_start(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
+    """Change the category of a teardown's failure from EXECUTION to START if only its plan failed.
 
-    For example, a teardown fails while it plans, and so destroys nothing. Recorded as EXECUTION, it would count as
-    partly done, and the next attempt would skip the policies that check its plan. The category also changes in a
-    project without policies, because a policy may be added before that attempt.
+    Suppose that a run dies during the teardown of `db`, and the next attempt fails while it plans. As EXECUTION, that
+    failure would mean that `db` is partly destroyed, and a third attempt would skip the policies that check its plan.
+    The category also changes in a project without policies, because one may be added before that attempt.
     """
     outcome = ended.outcome
     if not isinstance(outcome, Failed):
         return ended
-    is_failed_plan = outcome.category is FailureCategory.EXECUTION and not outcome.started
-    if not is_failed_plan:
+    may_have_had_effects = outcome.started
+    if outcome.category is not FailureCategory.EXECUTION or may_have_had_effects:
         return ended
-    if not ended.started.unit.supports_policies:
-        return ended
-    # An earlier attempt has destroyed some resources, and the record must keep saying so.
-    if is_partly_removed(document, observed):
+    unit = ended.started.unit
+    # If an earlier attempt did destroy some resources, the condition must keep showing that.
+    if not unit.supports_policies or is_partly_removed(document, observed):
         return ended
     return replace(ended, outcome=replace(outcome, category=FailureCategory.START))
 

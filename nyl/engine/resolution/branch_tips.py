@@ -2,8 +2,6 @@
 
 Suppose that the job of commit 1 starts after commit 2 was pushed to `main`. `newer_tip` returns commit 2, so that
 `engine/run/newer_tip.py` can stop the job if commit 2 reverts what it would deploy.
-
-`as_of` is the commit of nyl's state that the job has read. A tip fetched before that read is fetched again.
 """
 
 from nyl.engine.prepare.environment import PreparedEnvironment
@@ -20,8 +18,8 @@ from nyl.state.model.snapshot import StateSnapshot
 def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: StateSnapshot) -> str | None:
     """Return the tip of the source commit's branch if the commit is behind it, and fetch the tip's files.
 
-    Call it after `check_source`. A commit that was chosen, pinned or promoted has no branch, and neither has a checkout
-    at a pushed tag. Raises NYL-REMOTE-UNAVAILABLE.
+    A commit that was chosen, pinned or promoted has no branch, and neither has a checkout at a pushed tag. Call
+    `source_checks.check_source` first, so that the tips that it fetches are reused. Raises NYL-REMOTE-UNAVAILABLE.
     """
     environment = prepared.environment
     source = prepared.source
@@ -81,5 +79,8 @@ def is_tag_checkout(workspace: Workspace, remote: SourceRemote, commit: str) -> 
 
 
 def latest_state_commit(snapshot: StateSnapshot) -> str:
-    """Return a commit that identifies this read of the state. The lease's commit changes even if a run has no work."""
-    return snapshot.lease_commit or snapshot.desired_commit
+    """Return a commit that identifies this read of the state, to pass as `as_of` when fetching a tip.
+
+    A tip that was fetched before that read is fetched again, because a newer commit may have been deployed in between.
+    """
+    return snapshot.lease_commit or snapshot.desired_commit  # The lease's commit changes even if a run has no work.

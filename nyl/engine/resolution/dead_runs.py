@@ -1,15 +1,7 @@
-"""Find the results that dead runs left behind, and load them into the next run's ledger.
+"""Find the dead runs whose results are missing from nyl's state.
 
-Suppose that a run is killed after it has deployed `db`. The receipt is on its run ref, but not in the state, so the
-next run must import it or would deploy `db` again. `load_ledger` does that in three steps:
-
-1. `importable_runs` selects the dead runs. Each is a `RunRef`, with the run's `record`, and by unit, its start records
-   (`desired`) and its results (`checkpoints`).
-2. `take_over` puts their results into `ledger.takeover`, where they wait.
-3. `import_without_keys` imports those that need no execution key. The resolver imports each of the others with
-   `ledger.import_result`, once it knows the unit's key.
-
-`interrupted_reconciles` and `imported_state` serve commands that only need to know whether such runs exist.
+Suppose that a run of commit `a1` is killed after it has deployed `db`. Until the next run imports it, the state still
+shows the previous deployment. The receipt of `db` and the run's `record`, which names `a1`, are only on its run ref.
 """
 
 from collections.abc import Callable
@@ -59,30 +51,27 @@ def interrupted_reconciles(snapshot: StateSnapshot, now: Instant) -> list[RunRec
 
 def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
     record = ref.record
-    has_read_latest_state = record.read_observed == snapshot.observed_commit
-    if has_read_latest_state:
+    if record.read_observed == snapshot.observed_commit:  # No results were recorded since the run read the state.
         return True
     # Having read an older state usually means that the run is outdated. An offline rollback (--local and --source) is
     # the exception: only its clone was old. It stays in effect until later runs have deployed all of its units again.
-    used_source_option = record.chosen_by is not None
-    if record.local and used_source_option:
+    is_offline_rollback = record.local and record.chosen_by is not None
+    if is_offline_rollback:
         return any(not has_later_receipt(snapshot.observed.get(unit), record.run) for unit in ref.desired)
     # A runner that lost its lease can push results after later runs were recorded. Its commit is no longer deployed.
     return False
 
 
-def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:
-    """Read the state, and make sure that it lacks no results of a dead run. The lease is not kept.
+def read_state_or_wait_for_import(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:
+    """Read the state once it lacks no results of a dead run. A run that may still be alive is ignored.
 
-    Use this in a command that does other work before it writes. If a dead run is not imported yet, `take` requests the
-    lease, only for the check that this involves: it waits until another command has imported the run, or raises
-    NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED. A run that may still be alive is ignored.
+    `take` takes the lease for a command that cannot import. It therefore waits until another command has imported the
+    dead runs, or raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED.
     """
     snapshot = store.read()
     availability = assess_lease(snapshot.lease, snapshot.runs, now)
     awaits_import = not availability.free and availability.importable
     if not awaits_import:
         return snapshot
-    session = take()
-    session.abandon()  # This releases the lease.
+    take().abandon()  # Only the wait was needed, so release the lease.
     return store.read()

@@ -3,17 +3,16 @@
 Suppose that `prod/app` reads an output of `shared/net`. `prod` may deploy an older commit than `shared`, so its names
 may be outdated. Calling `ForeignProducers` with that address returns the receipt of `net`, or why `app` must wait:
 
-1. `_present_environment_name` finds the name that `shared` has today.
-2. `_find_in_state` finds the name under which that environment's state stores `net`.
-3. If there is no such record, `_follow_move` looks in the environment that `net` was moved to. Failing that, the
-   commit that `shared` deploys next (`_next_deployment`) shows whether `net` was removed or is not deployed yet.
-4. `_read_receipt` returns the record's receipt, if it may be read.
+1. Find the name that `shared` has today, and read its state.
+2. Find the name under which that state stores `net`.
+3. If there is none, follow `net` to the environment that it was moved to. Failing that, the commit that `shared`
+   deploys next shows whether `net` was removed or is not deployed yet.
+4. Return the receipt, if it may be read.
 
-An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed. Before a promotion,
-`lasting_obstacle` looks for such producers. See docs/guide/outputs.md.
+An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import cached_property
 
@@ -42,6 +41,7 @@ from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit, FormerUnit, LifecycleState
 from nyl.state.model.renaming import former_names
+from nyl.state.model.snapshot import StateSnapshot
 
 _ERRORS_BEFORE_STATE_MOVE = (Code.STATE_MISSING, Code.STATE_FOREIGN)
 """The errors from reading a renamed environment's state before `nyl state move` has moved it."""
@@ -53,7 +53,7 @@ class ForeignProducers(Struct, dict=True):
     states: States
     environments: Mapping[str, Environment]
     preceding: Mapping[str, UpstreamOutcome]
-    """The outcomes of the environments that come earlier in this invocation."""
+    """The environments that this command has already deployed or planned, with why their units are not ready."""
     source: Source | None = None
     """The commit that the consumer deploys, and from which the producers' addresses come. The default is HEAD."""
     _states_with_names: dict[str, RecordedNames | NylError] = {}
@@ -63,7 +63,7 @@ class ForeignProducers(Struct, dict=True):
         """Return the readable receipt of a unit in another environment."""
         environment = self._present_environment_name(address)
         outcome = self.preceding.get(environment, UpstreamOutcome())
-        # The state of a failed environment may lack the changes that this invocation should have deployed first.
+        # The state of a failed environment may lack the changes that this command should have deployed first.
         if outcome.failure is not None:
             return Unavailable(outcome.failure)
         if environment not in self.environments:
@@ -71,14 +71,51 @@ class ForeignProducers(Struct, dict=True):
         recorded = self._state_with_names(environment)
         if isinstance(recorded, RecordedNames):
             return self._find_in_state(environment, recorded, address, outcome)
-        obstacle = outcome.obstacle(address.unit)
-        if obstacle:
-            return Unavailable(obstacle, is_selected=True)
+        if obstacle := outcome.obstacle(address.unit):
+            return Unavailable(obstacle, is_in_same_command=True)
         return _unreadable_state(environment, recorded)
+
+    def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
+        """Return a moved unit's present address and receipt, or None if no environment records the unit.
+
+        The unit may have been renamed or moved again, so every environment is searched for its uid.
+        """
+        destination_first = sorted(self.environments, key=lambda name: name != former.moved_to)
+        for environment in destination_first:
+            recorded = self._state_with_names(environment)
+            if isinstance(recorded, NylError):
+                # An unreadable destination does not show that the unit is gone.
+                if environment == former.moved_to:
+                    return UnitAddress(former.unit.name, environment), _unreadable_state(environment, recorded)
+                continue
+            stored_name = recorded.name_of(former.unit.uid)
+            if stored_name:
+                address = UnitAddress(stored_name, environment)
+                return address, self._read_receipt(recorded, address, stored_name)
+        return None
+
+    def lost_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
+        """Explain why a value that a receipt lacks will not come back. Return None if a deployment may provide it."""
+        address = UnitAddress(producer.provenance.unit, producer.provenance.environment)
+        environment = self._present_environment_name(address)
+        recorded = self._state_with_names(environment)
+        next_deployment = self._next_deployment(environment)
+        assert isinstance(recorded, RecordedNames)
+        document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
+        if next_deployment is None:
+            return None
+        next_commit = next_deployment.source.commit
+        # Only a new execution can add the value to the receipt, and a removed or unchanged unit is not due for one.
+        stays_as_it_is = self._has_left_for_good(document) or recorded.is_unchanged(document, next_commit)
+        if not stays_as_it_is:
+            return None
+        provide_again = f"let {environment}/{document.unit.name} provide it again and run "
+        fix = Sentence("deploy a commit that does not read it, or ", provide_again, command("reconcile", environment))
+        return Unavailable(f"{reference} no longer exists", fix=fix, is_lasting=True)
 
     @cached_property
     def _source(self) -> Source:
-        """The consumer's source. Use `commit` to read files, and `tip` for history. They differ with --worktree."""
+        """The consumer's source. With --worktree, `commit` has its files, and `tip`, the checkout, has its history."""
         return self.source or Source(str(self.states.workspace.head))
 
     @cached_property
@@ -123,74 +160,44 @@ class ForeignProducers(Struct, dict=True):
     def _find_in_state(
         self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
     ) -> ProducerReceipt | Unavailable:
-        """Find a producer in its environment's state, which may store it under another name than the consumer uses.
-
-        Suppose that `net` was renamed to `lan`, and the consumer still reads `net`. Once the rename is deployed, the
-        record of `lan` lists that former name. If no record matches, the `movedFrom` of the declared units is tried.
-        """
-        name_from_state = recorded.find(address.unit, self._source)
-        stored_name = name_from_state or self._name_via_moved_from(recorded, address.unit)
+        """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
+        # Once a rename of `net` to `lan` is deployed, the record of `lan` lists its former name, and `find` returns it.
+        found_name = recorded.find(address.unit, self._source)
+        stored_name = found_name or self._name_via_moved_from(recorded.state, address.unit)
         document = recorded.state.desired.get(stored_name)
-        if document is None:
-            moved = self._follow_move(recorded, address.unit)
-            if moved is not None:
-                return moved
-        # This command may have just deployed or planned the producer's environment. `outcome.obstacle` then says why
-        # the producer is not ready, as when it failed. A renamed producer may be listed under either name.
-        obstacle = outcome.obstacle(name_from_state or address.unit) or outcome.obstacle(stored_name)
+        if document is None and (moved := self._follow_move(recorded, address.unit)) is not None:
+            return moved
+        # While a rename is not deployed, the outcome may list the producer under either name.
+        obstacle = outcome.obstacle(found_name or address.unit) or outcome.obstacle(stored_name)
         if obstacle is not None:
             # A removed unit is listed only because its teardown is pending. Its receipt may still be readable.
             is_removed = document is not None and self._has_left_for_good(document)
             if not is_removed:
-                return Unavailable(obstacle, is_selected=True)
+                return Unavailable(obstacle, is_in_same_command=True)
         # The consumer of a removed unit must not be told to wait, because no receipt will come.
-        if document is None and self._is_unrecorded_after_removal(recorded, address.unit):
+        if document is None and self._was_removed(recorded, address.unit):
             return _no_longer_exists(address, environment)
         return self._read_receipt(recorded, address, stored_name)
 
-    def _name_via_moved_from(self, recorded: RecordedNames, unit: str) -> str:
-        """Find a producer's stored name through the declared units' `movedFrom`. Without a match, return `unit`."""
-        state = recorded.state
+    def _name_via_moved_from(self, state: StateSnapshot, unit: str) -> str:
+        """Find a producer's stored name through the units that are deployed next. Without a match, return `unit`."""
         if not state.desired:
             return unit
-        declared = self._next_declared_units(state.environment)
+        next_deployment = self._next_deployment(state.environment)
+        declared = next_deployment.rendering.units if next_deployment else {}
+        # 1. The consumer uses `net`, which is declared as `lan` with `movedFrom: net`.
         if unit not in declared:
-            # The consumer may use the old name, as in `net` after a rename to `lan`.
-            for new, declaration in declared.items():
-                if unit in declaration.former_names:
-                    return new
-            return unit
-        # The consumer uses the new name `lan`, but the state has `net` until the rename is deployed.
+            return next((name for name, each in declared.items() if unit in each.former_names), unit)
+        # 2. The consumer already uses `lan`, but the state has `net` until the rename is deployed.
         all_names = {unit, *declared[unit].former_names}
-        undeclared_records = {old: document for old, document in state.desired.items() if old not in declared}
-        old_names = all_names & undeclared_records.keys()
-        if old_names:
-            return next(iter(old_names))
-        # If a deployed rename was reverted, the state has `lan`, and no `movedFrom` links `net` to it. The
-        # record of `lan` still lists `net` as a former name.
-        for old, document in undeclared_records.items():
+        undeclared = {name: document for name, document in state.desired.items() if name not in declared}
+        if stored_names := all_names & undeclared.keys():
+            return next(iter(stored_names))
+        # 3. The deployed rename was reverted, so the consumer uses `net` again. The state has `lan`, formerly `net`.
+        for name, document in undeclared.items():
             if all_names.intersection(former_names(document)):
-                return old
+                return name
         return unit
-
-    def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
-        """Return a moved unit's present address and receipt, or None if no environment records the unit.
-
-        The unit may have been renamed or moved again, so every environment is searched for its uid.
-        """
-        destination_first = sorted(self.environments, key=lambda name: name != former.moved_to)
-        for environment in destination_first:
-            recorded = self._state_with_names(environment)
-            if isinstance(recorded, NylError):
-                # An unreadable destination does not show that the unit is gone.
-                if environment == former.moved_to:
-                    return UnitAddress(former.unit.name, environment), _unreadable_state(environment, recorded)
-                continue
-            stored_name = recorded.name_of(former.unit.uid)
-            if stored_name:
-                address = UnitAddress(stored_name, environment)
-                return address, self._read_receipt(recorded, address, stored_name)
-        return None
 
     def _follow_move(self, recorded: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
         """Read a producer that was moved to another environment after the consumer's commit, or return None."""
@@ -209,7 +216,7 @@ class ForeignProducers(Struct, dict=True):
             return producer
         return None
 
-    def _is_unrecorded_after_removal(self, recorded: RecordedNames, unit: str) -> bool:
+    def _was_removed(self, recorded: RecordedNames, unit: str) -> bool:
         """Return whether a producer has no record because it was removed, rather than because it is not added yet."""
         if recorded.state.environment_record is None:
             return False
@@ -247,28 +254,25 @@ class ForeignProducers(Struct, dict=True):
             state.attestations.get(stored_name),
         )
         if isinstance(producer, ProducerReceipt):
-            producer = self._with_retest_facts(producer, document)
+            producer = self._with_retest_options(producer, document)
             return replace(producer, upstream_runs=upstream_runs(state, stored_name))
         if document is None:
             return producer
-        return self._with_fix_if_leaving(producer, address, document)
-
-    def _with_fix_if_leaving(self, producer: Unavailable, address: UnitAddress, document: DesiredUnit) -> Unavailable:
-        """Add a fix if the producer was removed or is to be torn down, because waiting for it does not help then."""
+        # Waiting does not help if the producer was removed or is to be torn down, so add a fix.
         has_left = self._has_left_for_good(document)
         if has_left or is_requested_or_started(document):
             fix = _fix_for_leaving_producer(address, document, has_left=has_left)
             return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
         return producer
 
-    def _with_retest_facts(self, producer: ProducerReceipt, document: DesiredUnit | None) -> ProducerReceipt:
-        """Add how to repeat the producer's tests, if it declares any, for the advice to a consumer that awaits them."""
+    def _with_retest_options(self, producer: ProducerReceipt, document: DesiredUnit | None) -> ProducerReceipt:
+        """If the producer has `declared` attestations, add how to repeat its tests, for a consumer that awaits them."""
         if document is None or not producer.declared:
             return producer
         workspace = self.states.workspace
         with suppress(NylError):  # Reading a receipt must not depend on the producer's driver.
             if driver := workspace.recorded_driver(document.unit):
-                return producer.with_retest_facts(as_checked(document, driver, workspace))
+                return producer.with_retest_options(as_checked(document, driver, workspace))
         return producer
 
     def _has_left_for_good(self, document: DesiredUnit) -> bool:
@@ -283,41 +287,6 @@ class ForeignProducers(Struct, dict=True):
             if _has_kind(unit, document) and all_names.intersection((unit.name, *unit.former_names)):
                 return False
         return True
-
-    def lasting_obstacle(self, address: UnitAddress, references: Iterable[Reference]) -> Unavailable | None:
-        """Return why a producer, or a value that `references` read, will not become available without a change."""
-        producer = self(address)
-        if isinstance(producer, Unavailable):
-            return producer if producer.is_lasting else None
-        for reference in references:
-            try:
-                producer.value(reference)
-            except NylError:
-                return self._missing_value(reference, producer)
-        return None
-
-    def _missing_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
-        """Explain a value that a receipt lacks. Return None if the producer's next deployment may provide it."""
-        address = UnitAddress(producer.provenance.unit, producer.provenance.environment)
-        environment = self._present_environment_name(address)
-        recorded = self._state_with_names(environment)
-        next_deployment = self._next_deployment(environment)
-        assert isinstance(recorded, RecordedNames)
-        document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
-        if next_deployment is None:
-            return None
-        next_commit = next_deployment.source.commit
-        # Only a new execution can add the value to the receipt, and a removed or unchanged unit is not due for one.
-        stays_as_it_is = self._has_left_for_good(document) or recorded.is_unchanged(document, next_commit)
-        if not stays_as_it_is:
-            return None
-        provide_again = f"let {environment}/{document.unit.name} provide it again and run "
-        fix = Sentence("deploy a commit that does not read it, or ", provide_again, command("reconcile", environment))
-        return Unavailable(f"{reference} no longer exists", fix=fix, is_lasting=True)
-
-    def _next_declared_units(self, environment: str) -> Mapping[str, RenderedUnit]:
-        next_deployment = self._next_deployment(environment)
-        return next_deployment.rendering.units if next_deployment else {}
 
     def _next_deployment(self, environment: str) -> RenderedEnvironment | None:
         """Return an environment as its next reconcile would render it, or None if that fails."""

@@ -14,9 +14,10 @@ changed that migration. Any other unit runs as the source commit declares it.
 | UNKNOWN | Cannot be compared, because the history is unavailable | After a force push |
 
 If they have diverged, only the changes on the source's side count as intended. To find them, nyl compares a unit's
-*version*, its declaration and files in one commit, with that in the merge base.
+spec and files (a `UnitVersion`) in the source commit with those in the merge base.
 """
 
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, partial
 
@@ -55,14 +56,14 @@ class Forks:
         self._store = store
         self._ledger = ledger
         self._source_commit = source.commit
-        # --worktree deploys a *worktree snapshot*, a commit without parents. Its history is that of its `base`: the
-        # commit that was checked out, or None in a repository without commits.
+        # --worktree deploys a commit without parents. Its history is that of the commit that was checked out. In a
+        # repository without commits, there is no history, and this is None.
         self._tip_for_history = source.snapshot.base if source.snapshot else source.commit
         self._versions = UnitVersions(workspace, prepared.name, environment_names(ledger.snapshot.record))
         self._fork = cache(self._find_fork)
 
     def is_older(self, unit: str, recorded: str) -> bool | None:
-        """Return whether the source has an older version of a unit than a recorded commit; None if that is unknown.
+        """Return whether a unit is older in the source than in a recorded commit, or None if that is unknown.
 
         In a rollback, the answer is yes even for an unchanged unit, so that a unit with `forwardOnly: true` is skipped.
         In a hotfix, it is yes if the hotfix left the unit alone and lacks changes that the recorded side made to it.
@@ -97,7 +98,10 @@ class Forks:
         return removes_spared_unit(fork.relation, partial(self._source_removed, document, fork.bases))
 
     def adds_again(self, former: FormerUnit) -> bool:
-        """Return whether the source declares a released or moved unit because it added the unit again on purpose."""
+        """Return whether the source has added a unit again that was released, or moved to another environment.
+
+        Call it for a unit that the source declares, so that any change on the source's side means an addition.
+        """
         fork = self._fork(former.removed_at)
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
@@ -112,41 +116,37 @@ class Forks:
 
     def _find_fork(self, recorded: str) -> _Fork:
         """Relate the source commit to a recorded one. If a fetch or another step fails, the relation is unknown."""
-        if self._tip_for_history is None or recorded == self._source_commit:
+        source = self._tip_for_history
+        if source is None or recorded == self._source_commit:
             return _Fork(Relation.CONTAINS)
         with suppress(NylError):
-            return self._compare_histories(self._tip_for_history, recorded)
+            # If `recorded` is from --worktree, compare the commit that was checked out.
+            recorded = self._store.access.base_commit(recorded)
+            # An ordinary deployment is usually recognized without a fetch.
+            if is_known_ancestor(self._workspace.repository, recorded, source):
+                return _Fork(Relation.CONTAINS)
+            return self._fetch_and_compare(source, recorded)
         return _Fork(Relation.UNKNOWN)
 
-    def _compare_histories(self, source: str, recorded: str) -> _Fork:
-        """Relate two commits. If `recorded` is a worktree snapshot, its base is compared instead."""
-        # 1. Does the source contain the recorded commit, as far as the clone knows without a fetch?
-        recorded = self._store.access.base_commit(recorded)
-        if is_known_ancestor(self._workspace.repository, recorded, source):
-            return _Fork(Relation.CONTAINS)
-
-        # 2. Is the source older? `precedes` fetches the missing history, and returns None if that is unavailable.
+    def _fetch_and_compare(self, source: str, recorded: str) -> _Fork:
+        """Relate two commits, and fetch as much of their history as that takes."""
         remote = SourceRemote(self._workspace).refs
-        is_source_ancestor_of = partial(precedes, self._workspace.repository, remote, source, refs=())
-        is_source_older = is_source_ancestor_of(recorded)
-        # `recorded` may still be a worktree snapshot: step 1 cannot tell if a shallow clone lacks the commit. Ask
-        # again, now with a fetch, and compare its base instead. This comes after `precedes` to save that fetch: if
-        # `precedes` has found the commit's parents, it is no snapshot.
-        recorded_or_base = self._store.access.base_commit(recorded, fetch=True)
-        is_worktree_snapshot = recorded_or_base != recorded
-        if is_worktree_snapshot:
-            is_source_older = recorded_or_base != source and is_source_ancestor_of(recorded_or_base)
+        source_precedes = partial(precedes, self._workspace.repository, remote, source, refs=())
+        is_source_older = source_precedes(recorded)  # None if the history is unavailable
+        # A shallow clone may have lacked `recorded`, and so not seen that it is from --worktree. Checking that only now
+        # usually saves a fetch: if `precedes` has found parents of the commit, it is an ordinary one.
+        checked_out = self._store.access.base_commit(recorded, fetch=True)
+        if checked_out != recorded:
+            recorded = checked_out
+            is_source_older = recorded != source and source_precedes(recorded)
         if is_source_older is None:
             return _Fork(Relation.UNKNOWN)
         if is_source_older:
             return _Fork(Relation.OLDER)
-
-        # 3. Repeat the question of step 1, now fetching history. Without a yes, the commits count as diverged.
-        source_contains_it = search_history(remote, recorded_or_base, tips=[source])
-        if source_contains_it:
+        if search_history(remote, recorded, tips=[source]):
             return _Fork(Relation.CONTAINS)
-        self._fetch_files(recorded_or_base)
-        return _Fork(Relation.DIVERGED, combined_merge_bases(remote, recorded_or_base, source))
+        self._fetch_files(recorded)
+        return _Fork(Relation.DIVERGED, combined_merge_bases(remote, recorded, source))
 
     def _fetch_files(self, commit: str) -> None:
         SourceRemote(self._workspace).has_commit(commit)  # This fetches the commit if it is missing.
@@ -163,29 +163,26 @@ class Forks:
     def _source_has_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
         """Return whether the source has the recorded side's changes to a unit, as after a squash merge."""
         versions = self._versions
-        # The recorded commit may be a worktree snapshot that only the state repository has.
+        # The recorded commit may be from --worktree, and exist only in the state repository.
         if self._workspace.objects.resolve(recorded) is None:
             return False
         recorded_name = self._name_at(unit, recorded)
         unit_and_producers = versions.with_producers(recorded_name, recorded)
-        # The recorded version cannot be read, so nothing shows that the source has it.
+        # The recorded unit cannot be read, so nothing shows that the source has its changes.
         if not unit_and_producers:
             return False
-        # `missing_changes` lists what changed from the first commit to the second, and is absent from the third.
-        commits = (base, recorded, self._source_commit)
+
+        def has_changes(read: Callable[[str], UnitVersion]) -> bool:
+            return not missing_changes(before=read(base), after=read(recorded), other=read(self._source_commit))
+
         # A unit with undeclared inputs, such as a `fingerprint` command, may read any file. Compare all files then.
         if any(versions.has_undeclared_inputs(each, recorded) for each in unit_and_producers):
-            trees = [versions.whole_tree(commit) for commit in commits]
-            return not missing_changes(*trees)
-        own_versions = [self._version_at(unit, commit) for commit in commits]
-        if missing_changes(*own_versions):
+            return has_changes(versions.whole_tree)
+        if not has_changes(partial(self._version_at, unit)):
             return False
         # The changes of its producers count too, because a migration may be in an image that another unit builds.
-        for producer in unit_and_producers - {recorded_name}:
-            producer_versions = [versions.version(producer, commit) for commit in commits]
-            if missing_changes(*producer_versions):
-                return False
-        return True
+        producers = unit_and_producers - {recorded_name}
+        return all(has_changes(partial(versions.version, producer)) for producer in producers)
 
     def _version_at(self, unit: str, commit: str) -> UnitVersion:
         return self._versions.version(self._name_at(unit, commit), commit)

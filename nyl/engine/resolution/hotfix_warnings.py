@@ -27,16 +27,16 @@ def override_loss_warnings(
 ) -> tuple[Diagnostic, ...]:
     """Return a warning if units lose changes that were deployed with --source, such as a hotfix."""
     record = snapshot.environment_record
-    commit = prepared.source.commit
-    if record is None or record.source_commit == commit:
+    if record is None or record.source_commit == prepared.source.commit:
         return ()
     if not _was_deployed_with_source_option(prepared, store, snapshot):
         return ()
     remote = SourceRemote(workspace)
 
     @cache
-    def is_merged(deployed: str) -> bool | None:
-        return precedes(workspace.repository, remote.refs, deployed, prepared.source.tip, refs=())
+    def is_merged(deployed: str) -> bool:
+        # `tip` is the source commit, or with --worktree the checkout. Unavailable history (None) counts as unmerged.
+        return bool(precedes(workspace.repository, remote.refs, deployed, prepared.source.tip, ()))
 
     if is_merged(record.source_commit):
         return ()
@@ -61,8 +61,8 @@ def hotfix_loss_warnings(
 
     Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
     """
-    # A rollback to commit A records a pause whose `restored_commit` and `current_commit` are both A. A later hotfix
-    # becomes the `current_commit`. After a deployment of only some units, that field is None.
+    # A rollback to commit A records a pause whose `restored_commit` and `current_commit` are both A. Any later
+    # hotfix changes `current_commit`. So does deploying only some units, which therefore gets the warning too.
     pause = snapshot.pause
     is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
     if is_at_rollback:
@@ -117,19 +117,18 @@ def _renamed_to(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_un
 
 
 def _was_deployed_with_source_option(prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot) -> bool:
-    """Return whether --source selected the deployed commit, as far as that is known without a fetch."""
-    promotion = prepared.source.promotion
-    record = snapshot.environment_record
-    access = store.access
+    """Return whether --source selected the deployed commit, which differs from the source commit. Does not fetch."""
     if snapshot.override is not None:
         return True
-    if promotion is not None and record is not None:
-        # The promoted commit was already deployed, but the state records another commit. Only --source can cause that.
-        last_applied_promotion = record.applied_promotion_sequence or 0
-        if promotion.sequence <= last_applied_promotion:
-            return True
-    # The message of the deployment's transition commit records --source. It is read last, because a shallow clone may
-    # lack that commit.
+    # Earlier nyl releases did not record `override`, so look for two other signs.
+    # 1. The source commit is from a promotion that was already applied.
+    #    Only --source can have deployed another commit since.
+    promotion = prepared.source.promotion
+    record = snapshot.environment_record
+    if promotion is not None and record is not None and promotion.sequence <= (record.applied_promotion_sequence or 0):
+        return True
+    # 2. The message of the deployment's transition commit mentions --source. A shallow clone may lack that commit.
+    access = store.access
     record_path = f":(top,literal){access.paths.environment}"
     message = access.repository.git("log", "-1", "--format=%B", snapshot.desired_commit, "--", record_path).stdout
     return has_source_override(message.decode(errors="replace"))

@@ -1,4 +1,11 @@
-"""Load the results of dead runs into the next run's ledger."""
+"""Load the results of dead runs into the next run's ledger.
+
+Suppose that a run is killed after it has deployed `db`. The receipt is on its run ref, but not in the state, so the
+next run must import it or would deploy `db` again. The inputs of `db` may have changed since. The receipt therefore
+waits in `ledger.takeover` until the resolver has computed the unit's current execution key.
+
+A `RunRef` has facts about the run (`record`), and by unit, its start records (`desired`) and results (`checkpoints`).
+"""
 
 from collections.abc import Mapping
 
@@ -31,11 +38,8 @@ def load_ledger(
 ) -> Ledger:
     """Return a ledger with the results of dead runs, and with the renames that `units` declare in `movedFrom`.
 
-    `history` finds further renames in the source's history. A dead run's receipt may be for inputs that have changed
-    since. It therefore stays in `ledger.takeover` until the resolver has computed the unit's current execution key.
-
-    Raises NYL-RUN-FOREIGN for a dead run of another state, and NYL-MOVE-INVALID. With `skips_invalid_renames`, an
-    invalid rename causes all renames to be ignored instead.
+    `history` finds further renames in the source's history. Raises NYL-RUN-FOREIGN for a dead run of another state, and
+    NYL-MOVE-INVALID for an invalid rename. With `skips_invalid_renames`, all renames are ignored instead.
     """
     # The next transition commit must record each `nyl lease break`, even if the broken run has no results.
     breaks = unrecorded_breaks(snapshot.lease, snapshot.runs)
@@ -48,14 +52,14 @@ def load_ledger(
         if not (skips_invalid_renames and is_invalid_rename):
             raise
         renames = {}
-    empty_ledger = replace(ledger_of(store, snapshot), renames=renames)
-    ledger = empty_ledger.overlay(snapshot)  # applies `renames` to `ledger.snapshot`
+    # `overlay` applies the renames, so `ledger.snapshot` has the new names, while `snapshot` keeps the stored ones.
+    ledger = replace(ledger_of(store, snapshot), renames=renames).overlay(snapshot)
     # `nyl hold` sends its hold to the run that has the lease, and that run may have died before recording it.
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):
         return ledger
 
-    # If `db` becomes `store` in the ledger, a dead run's result for `db` must be renamed too.
+    # The runs use the stored names too. If `units` rename `db` to `postgres`, a result for `db` must follow.
     renaming = Renaming(snapshot.environment, renames)
     # A dead run's result must not overwrite one that a later run recorded.
     superseded_units: dict[str, frozenset[str]] = {}
@@ -68,11 +72,10 @@ def load_ledger(
 
 
 def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
-    """Return the dead runs, oldest first. A unit that the state knows by another name gets the state's name."""
+    """Return the dead runs, oldest first. If a run calls a unit `sql` that is stored as `db`, its results get `db`."""
     dead = importable_runs(snapshot, now)
-    # Raise NYL-RUN-FOREIGN for a run of another state, because its results describe other resources.
     for ref in dead.values():
-        store.check_own(snapshot, ref)
+        store.check_own(snapshot, ref)  # The results of another state's run describe other resources.
     oldest_first = {run: _without_results_of_removed_preview(dead[run], snapshot) for run in sort_runs(dead)}
     return with_stored_names(oldest_first, snapshot)
 
@@ -83,7 +86,8 @@ def _without_results_of_removed_preview(ref: RunRef, snapshot: StateSnapshot) ->
     Only the start records remain, so the units count as uncertain: the removal may have deleted their resources, or the
     run may have created them afterwards. Teardowns, and units that the new preview already records, are left out.
     """
-    if not predates(ref.record, snapshot.record):  # the run belongs to the present state
+    is_of_removed_preview = predates(ref.record, snapshot.record)
+    if not is_of_removed_preview:
         return ref
     start_records = {
         name: document
@@ -113,7 +117,7 @@ def import_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> Non
     # The other results need a key. There will be none if the unit is not among `units`, or has changed its kind.
     for name in takeover.pending:
         unit = units.get(name)
-        started_kind = takeover.kind_left(name)  # the apiVersion and kind in the dead run's start record
+        started_kind = takeover.started_kind(name)
         declared_kind = (unit.rendered.api_version, unit.rendered.kind) if unit else None
         has_changed_kind = started_kind is not None and started_kind != declared_kind
         if unit is None or has_changed_kind:

@@ -29,7 +29,6 @@ from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestation_advice import describe_unmet, preview_retest, unmet_remedy
 from nyl.engine.rules.attestation_status import document_reports, may_verify
-from nyl.engine.rules.attestations import Dependencies
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.lifecycle import is_requested_or_started, without_teardown_condition
 from nyl.project.units import UnitAddress
@@ -40,13 +39,10 @@ from nyl.units.images.artifacts import without_earlier_tags
 ArtifactReader = Callable[[str, str], Any]
 """Reads an artifact by unit and artifact name."""
 
-_Obstacles = Mapping[str, str]
-"""Unit -> why it is unavailable. Unlisted units are available."""
-
 _WHY_UNREADABLE = {
     DecisionStatus.FAILED: "failed",
     DecisionStatus.UNCERTAIN: "is uncertain",
-    DecisionStatus.HELD: phrased("is held and has no receipt", "is held and not deployed"),
+    DecisionStatus.HELD: phrased("is held and has no receipt", for_people="is held and not deployed"),
     DecisionStatus.AWAITING_APPROVAL: "waits for an approval",
 }
 
@@ -61,14 +57,17 @@ class ProducerReceipt(Struct, frozen=True):
     declared: tuple[str, ...] = ()
     """The names of the attestations that the producer declares, if it belongs to another environment."""
     upstream_runs: Mapping[str, str] = {}
-    """For a producer in another environment, the last run of it and of each dependency, by `environment/unit`."""
+    """The run that last executed the producer and each of its dependencies, such as `{"shared/net": RUN}`.
+
+    `foreign_producers.py` fills this in. A new run of one of them outdates the consumer's own test results.
+    """
     verifiable: bool = True
     """False if `nyl verify` does not repeat its tests."""
     needs_approval: bool = False
     """Whether `--reapply` needs an approval to repeat its tests."""
 
-    def with_retest_facts(self, unit: CheckedUnit) -> "ProducerReceipt":
-        """Add how the producer's tests can be repeated, for the warning of a consumer that waits for them."""
+    def with_retest_options(self, unit: CheckedUnit) -> "ProducerReceipt":
+        """Set `verifiable` and `needs_approval`, which select the command that a waiting consumer's warning prints."""
         if not unit.rendered.attestations:
             return self
         verifiable = may_verify(unit.rendered.kind, unit.rendered.spec)
@@ -92,43 +91,41 @@ class ProducerReceipt(Struct, frozen=True):
 
 
 class Unavailable(Struct, frozen=True):
-    """The reason that a producer's outputs cannot be read.
-
-    The flags describe a producer in another environment, and at most one is true.
-    """
+    """The reason that a producer's outputs cannot be read."""
 
     reason: str
     warnings: tuple[Diagnostic, ...] = ()
-    """One per required attestation that has not passed, or one with the `fix`."""
-    is_pending: bool = False
-    """Whether the producer only has to run, for example because it has no receipt yet."""
+    """One per required attestation that has not passed, or one that prints the `fix`."""
+
+    # The other fields describe a producer in another environment, such as `shared/net`. At most one flag is true.
     fix: str = ""
-    """The step that makes a producer in another environment readable, if waiting does not."""
+    """The step that makes `net` readable, if waiting does not."""
+    is_pending: bool = False
+    """`net` only has to run, for example because it has no receipt yet."""
     is_lasting: bool = False
-    """Whether no reconcile of the producer's environment, as it is declared now, makes it readable."""
-    is_selected: bool = False
-    """Whether this command also deploys or plans the producer's environment. `reason` is from its `UpstreamOutcome`."""
+    """No reconcile of `shared` helps, for example because `net` was removed."""
+    is_in_same_command: bool = False
+    """This command has just deployed or planned `shared`, and `reason` is from that `UpstreamOutcome`."""
 
     @classmethod
-    def until_run(cls, producer: str, why: str) -> "Unavailable":
-        """Describe a producer in the consumer's own environment that has yet to run."""
+    def in_same_environment(cls, producer: str, why: str) -> "Unavailable":
+        """Describe a producer that has yet to run. Reports merge such `Awaited` reasons into one list of producers."""
         return cls(Clauses(Awaited(producer, why)))
 
     @property
     def awaits_attestation(self) -> bool:
         """Whether the producer has a receipt, but an attestation that the consumer requires has not passed."""
-        # The only warning that is not about an attestation is that of `with_fix_as_warning`, which needs a `fix`.
+        # A warning either prints the `fix`, or is about an attestation.
         return bool(self.warnings) and not self.fix
 
 
 class UpstreamOutcome(Struct, frozen=True):
-    """The outcome of an environment that this command has already deployed or planned.
+    """The outcome of an environment that this command has already deployed or planned."""
 
-    `obstacles` explains each unit that consumers cannot read. `failure` is set if the whole environment failed.
-    """
-
-    obstacles: _Obstacles = {}
+    obstacles: Mapping[str, str] = {}
+    """Unit -> why consumers cannot read it. Unlisted units are available."""
     failure: str | None = None
+    """The reason, if the whole environment failed."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "UpstreamOutcome":
@@ -155,10 +152,8 @@ def recorded_producer_receipt(
     or starts, so that an environment that still uses the unit can deploy.
     """
     receipt = observed.receipt if observed else None
-    if desired is None or desired.unit.uid is None:
-        return _without_receipt(address)
-    if observed is None or receipt is None:
-        return _without_receipt(address)
+    if desired is None or desired.unit.uid is None or observed is None or receipt is None:
+        return Unavailable(Clauses(Awaited(str(address), "has no receipt yet")), is_pending=True)
     if desired.lifecycle is not LifecycleState.HELD:
         # A consumer must not start to use resources that are about to be destroyed.
         if is_requested_or_started(desired):
@@ -172,10 +167,8 @@ def recorded_producer_receipt(
         # the inputs have changed, or if an execution has started since the receipt and not succeeded (an "attempt").
         awaits_change = desired.lifecycle is LifecycleState.ACTIVE and receipt.execution_key != desired.execution_key
         if awaits_change or has_attempt(desired, observed):
-            return Unavailable(
-                phrased(f"the receipt of {address} is out of date", f"{address} has changes that are not deployed"),
-                is_pending=True,
-            )
+            for_people = f"{address} has changes that are not deployed"
+            return Unavailable(phrased(f"the receipt of {address} is out of date", for_people), is_pending=True)
     provenance = Provenance(
         address.unit,
         desired.unit.uid,
@@ -192,12 +185,12 @@ def unreadable_producer(name: str, decision: Decision) -> Unavailable:
     """Explain why the consumers of a unit in their own environment cannot read it."""
     repeats_execution = decision.drifted or decision.repaired or decision.forced
     if decision.status is DecisionStatus.READY and repeats_execution:
-        return Unavailable.until_run(name, "must run again first")
+        return Unavailable.in_same_environment(name, "must run again first")
     if decision.status in _WHY_UNREADABLE:
         return Unavailable(Sentence(f"{name} ", _WHY_UNREADABLE[decision.status]))
     if decision.status is DecisionStatus.BLOCKED:
-        return Unavailable.until_run(name, "is blocked")
-    return Unavailable.until_run(name, "has no current receipt")
+        return Unavailable.in_same_environment(name, "is blocked")
+    return Unavailable.in_same_environment(name, "has no current receipt")
 
 
 def with_fix_as_warning(
@@ -265,26 +258,6 @@ def _unmet_warning(
         consumer.name,
         consumer.rendered.location,
     )
-
-
-def dependencies_of(unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]) -> Dependencies:
-    """Return the dependencies that make a unit's test results outdated when they run again.
-
-    *Inferred* dependencies are left out: the unit does not declare them, but nyl has found that it reads their
-    resources. A nyl upgrade may find more of them, which must not make a test outdated. When an inferred dependency
-    changes, the unit runs again anyway.
-    """
-    inferred = unit.rendered.inferred
-    runs: dict[str, str] = {}
-    for address, producer in producers.items():
-        if isinstance(producer, ProducerReceipt) and address not in inferred:
-            runs.update(producer.upstream_runs)
-    needs = unit.needs.difference(address.unit for address in inferred if address.environment is None)
-    return Dependencies(needs, runs, attests=bool(declared_names(unit.rendered.spec)))
-
-
-def _without_receipt(address: UnitAddress) -> Unavailable:
-    return Unavailable(Clauses(Awaited(str(address), "has no receipt yet")), is_pending=True)
 
 
 def _unresolved(reference: Reference, why: str) -> NylError:

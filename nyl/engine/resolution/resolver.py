@@ -47,12 +47,12 @@ from nyl.engine.prepare.units import CheckedUnit, CompletionOf, declared_inputs,
 from nyl.engine.resolution.producers import (
     ProducerReceipt,
     Unavailable,
-    dependencies_of,
     require_attestations,
     unreadable_producer,
     with_fix_as_warning,
 )
 from nyl.engine.rules.attempts import attempts_of
+from nyl.engine.rules.attestations import Dependencies
 from nyl.engine.rules.decision import (
     Decision,
     DecisionStatus,
@@ -809,7 +809,7 @@ class Resolver:
         """Return whether this command is meant to make a producer current."""
         selected_units = self._rules.selected
         if address.environment is not None:  # The producer is in another environment.
-            return producer.is_selected and selected_units is None
+            return producer.is_in_same_command and selected_units is None
         is_held = self.resolutions[address.unit].status is DecisionStatus.HELD
         if is_held or address.unit in self._source.former_units:
             return False
@@ -826,7 +826,7 @@ class Resolver:
             return producer
         # A reconcile repeats this test itself, so the operator must not be told to record a pass.
         if address.environment is None and self.resolutions[address.unit].retest:
-            return Unavailable.until_run(address.unit, "must repeat its test first")
+            return Unavailable.in_same_environment(address.unit, "must repeat its test first")
         return attested
 
     def _producer_in_environment(self, name: str) -> ProducerReceipt | Unavailable:
@@ -843,7 +843,7 @@ class Resolver:
         if receipt is None or provenance is None:
             return unreadable_producer(name, resolution.decision)
         producer = ProducerReceipt(receipt, provenance, self.ledger.artifact, self.ledger.attestations.of(name))
-        return producer.with_retest_facts(self._units[name])
+        return producer.with_retest_options(self._units[name])
 
 
 def _is_slow_to_evaluate(unit: CheckedUnit) -> bool:
@@ -879,3 +879,19 @@ def _size_error(unit: CheckedUnit, resolved_spec: Mapping[str, Any] | None) -> N
         unit=unit.name,
         location=unit.rendered.location,
     )
+
+
+def dependencies_of(unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]) -> Dependencies:
+    """Return the dependencies that make a unit's test results outdated when they run again.
+
+    *Inferred* dependencies are left out: the unit does not declare them, but nyl has found that it reads their
+    resources. A nyl upgrade may find more of them, which must not make a test outdated. When an inferred dependency
+    changes, the unit runs again anyway.
+    """
+    inferred = unit.rendered.inferred
+    runs: dict[str, str] = {}
+    for address, producer in producers.items():
+        if isinstance(producer, ProducerReceipt) and address not in inferred:
+            runs.update(producer.upstream_runs)
+    needs = unit.needs.difference(address.unit for address in inferred if address.environment is None)
+    return Dependencies(needs, runs, attests=bool(declared_names(unit.rendered.spec)))

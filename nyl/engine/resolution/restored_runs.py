@@ -1,17 +1,15 @@
-"""Push the results that a run could only save locally, so that the next run imports them.
+"""Push the results that a run could only save locally, so that they reach nyl's state.
 
 Suppose that a run deploys `db`, and then cannot reach the remote. It writes a copy of its run ref, a *saved run*, to
-the clone and to a file. `restore_saved_runs` later pushes the copies in the clone, and `restore_run` one from a file.
+the clone and to a file. When that copy is pushed later, there are two cases:
 
-| The remote's run ref | `_prepare_push` pushes |
-| --- | --- |
-| Is not imported yet | That ref with the saved results that it lacks (`_merged_with_remote`) |
-| Was already imported, which made `db` uncertain | Only the results that the state still needs (`_late_results`) |
+* The run is not imported yet. Its run ref gets the missing results, and the next run imports them.
+* The run was imported without the result, which made `db` uncertain. The *late result* is pushed as a finished run.
+  While `db` is uncertain, the next run only keeps it as *evidence*, from which `nyl recover --accept` can adopt it.
 
 A `RunRef` has facts about the run (`record`), and by unit, its start records (`desired`) and results (`checkpoints`).
 """
 
-from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from nyl.core.clock import attempts
@@ -133,7 +131,7 @@ def _prepare_push(
     """
     run = saved_ref.record.run
     remote_ref = snapshot.runs.get(run)
-    # The run was already imported if its ref is gone, or is marked as recorded and only awaits its deletion.
+    # An import deletes the run ref. Until that has happened, the lease lists the run among its `recorded_runs`.
     if remote_ref is None or run in recorded_runs(snapshot.lease, {run: remote_ref.commit}):
         new_ref = _late_results(store, saved_ref, snapshot)
     else:
@@ -165,62 +163,53 @@ def _prepare_push(
 def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot) -> RunRef | None:
     """For a run that was already imported, return a run ref with the saved results that the state needs, or None.
 
-    Suppose that the run finished `db`, but could not push the checkpoint. The import saw only the start record, and
-    made `db` uncertain, so that result is needed. Other results are dropped, so that an old file cannot bring back a
-    unit that was removed since.
+    Other results are dropped, so that an old file cannot bring back a unit that was removed since.
     """
     run = saved_ref.record.run
-    read_commit = saved_ref.record.read_observed
+    commit_read_by_run = saved_ref.record.read_observed
     saved_ref = with_stored_names({run: saved_ref}, snapshot)[run]  # a unit may have been renamed since
-    # Without the commit that the run read, any recorded result may have changed since.
-    changed_units: Collection[str] = snapshot.observed.keys()
-    if read_commit:
-        changed_units = store.changed_since(snapshot, read_commit)
+    # If that commit of the observed state is unknown, any unit's observed document may have changed since.
+    changed = store.changed_since(snapshot, commit_read_by_run) if commit_read_by_run else snapshot.observed.keys()
     checkpoints = {
         unit: checkpoint
         for unit, checkpoint in saved_ref.checkpoints.items()
-        if _is_result_needed(unit, saved_ref, snapshot, has_changed=unit in changed_units)
+        if _is_result_needed(unit, saved_ref, snapshot, differs_from_read=unit in changed)
     }
-    # The next run keeps these results in `snapshot.evidence`, from which `nyl recover --accept` can adopt them. If all
-    # of them are there already, there is nothing to push.
-    evidence = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
-    if all(unit in evidence for unit in checkpoints):
+    already_kept = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
+    if all(unit in already_kept for unit in checkpoints):
         return None
     record = replace(saved_ref.record, state=RunState.FINISHED, executing={})
     start_records = {unit: document for unit, document in saved_ref.desired.items() if unit in checkpoints}
     return RunRef(commit="", record=record, desired=start_records, checkpoints=checkpoints)  # not committed yet
 
 
-def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
-    """Return whether the state needs a unit's saved result, which the import of its run did not have.
+def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, differs_from_read: bool) -> bool:
+    """Return whether the state needs a unit's late result.
 
-    `has_changed` is whether the unit's observed state has changed since the saved run read it. A result is needed in
-    two cases:
-
-    * It has not changed, as when the import made the unit uncertain and `nyl recover --retry` then cleared that. The
-      result must be a success with the inputs that are desired now.
-    * It has changed, and says that this execution, or one with the same inputs, is uncertain.
+    `differs_from_read` is whether the unit's observed document differs from the one that the saved run read.
     """
-    saved_result = saved_ref.checkpoints[unit].observed
     start_record = saved_ref.desired.get(unit)
     desired = snapshot.desired.get(unit)
-    if start_record is None or desired is None:
-        return False
-    # The unit was created again since, so the result describes a former incarnation.
-    if start_record.unit.uid != desired.unit.uid:
+    # If the unit was removed since, or created again with a new uid, the result describes other resources.
+    if start_record is None or desired is None or start_record.unit.uid != desired.unit.uid:
         return False
     run = saved_ref.record.run
-    observed = snapshot.observed.get(unit)
-    if not has_changed:
-        return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
-    if observed is None or observed.condition is None:
+    saved_result = saved_ref.checkpoints[unit].observed
+    if differs_from_read:
+        return _is_uncertain_about(snapshot.observed.get(unit), saved_result, run, start_record.execution_key)
+    # The import's uncertain condition is absent, for example because `nyl recover --retry` has cleared it.
+    # Only a success with the inputs that are desired now is of use then.
+    return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
+
+
+def _is_uncertain_about(observed: ObservedUnit | None, saved_result: ObservedUnit, run: str, key: str | None) -> bool:
+    """Return whether `observed` lacks a run's result, and is uncertain about its execution or one with the same key."""
+    if observed is None or observed.condition is None or observed.condition.state is not ConditionState.UNCERTAIN:
         return False
     condition = observed.condition
-    if condition.state is not ConditionState.UNCERTAIN:
-        return False
-    is_already_recorded = condition == saved_result.condition or _has_receipt_of(observed, run)
-    is_same_execution = condition.run == run or condition.execution_key == start_record.execution_key
-    return is_same_execution and not is_already_recorded
+    has_result = condition == saved_result.condition or _has_receipt_of(observed, run)
+    is_same_execution = condition.run == run or condition.execution_key == key
+    return is_same_execution and not has_result
 
 
 def _has_receipt_of(observed: ObservedUnit, run: str) -> bool:

@@ -95,7 +95,7 @@ class Takeover(Struct, dict=True):
         """The pending units that can be imported without an execution key."""
         return tuple(unit for unit in self.pending if not self._entries[unit][0].waits_for_key)
 
-    def kind_left(self, unit: str) -> tuple[str, str] | None:
+    def started_kind(self, unit: str) -> tuple[str, str] | None:
         """Return the apiVersion and kind that a dead run started for a pending unit."""
         entries = self._entries.get(unit)
         document = entries[0].document if entries else None

@@ -47,7 +47,7 @@ def test_a_twin_survives_a_decommission_unless_it_is_torn_down_too(commits, twin
     state = snapshot(*((document, observed(document.unit.name, receipt())) for document in recorded))
     ledger = Ledger(state, stored_artifact=lambda *_: {})
     search = TwinSearch(commits.checkout(commits.of({})), ledger, RecordedKinds(lambda _unit: None), S)
-    assert search.survives_decommission(twin) is survives
+    assert search.survives_teardown_all(twin) is survives
 
 
 DOWN = script()
