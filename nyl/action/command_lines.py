@@ -10,7 +10,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from nyl.action.inputs import ActionInputs, Operation
+from nyl.action.inputs import ActionInputs, Command
 from nyl.action.plan_file import read_without_plan_texts
 from nyl.report.report_files import Target, TargetForm, section_file
 
@@ -55,10 +55,10 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
 
     Only `args` can pass arbitrary options. Other values are attached with `=` or follow `--`, so they stay values.
     """
-    plans_reconcile = inputs.operation is Operation.PLAN and "--teardown" not in inputs.arguments
-    revision_option = "--expect-revision" if inputs.operation is Operation.ATTEST else "--revision"
+    plans_reconcile = inputs.command is Command.PLAN and "--teardown" not in inputs.arguments
+    revision_option = "--expect-revision" if inputs.command is Command.ATTEST else "--revision"
     return (
-        inputs.operation.value,
+        inputs.command.value,
         *inputs.subcommand,
         *(f"--environment={name}" for name in inputs.environments),
         *(f"--selector={selector}" for selector in inputs.selectors),

@@ -14,7 +14,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
-from nyl.action.inputs import OPERATING, ActionInputs, CommentMode, CompareValues, OnPause, Operation
+from nyl.action.inputs import OPERATING, ActionInputs, Command, CommentMode, CompareValues, OnPause
 from nyl.core.clock import parse_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
@@ -30,7 +30,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
     """Parse the inputs. Raises NYL-ACTION-INPUT with all invalid ones."""
     reader = _Reader(environ, Problems())
     inputs = ActionInputs(
-        operation=reader.value("command", Operation, Operation.PLAN, _choices(Operation)),
+        command=reader.value("command", Command, Command.PLAN, _choices(Command)),
         environments=reader.words("environment"),
         selectors=tuple(reader.text("selector").split()),
         groups=reader.words("group"),
@@ -118,11 +118,11 @@ class _Reader(Struct, frozen=True):
 
 
 _COMMANDS_WITH_REASON = (
-    Operation.RECONCILE,
-    Operation.TEARDOWN,
-    Operation.ATTEST,
-    Operation.PROMOTE,
-    Operation.OPERATE,
+    Command.RECONCILE,
+    Command.TEARDOWN,
+    Command.ATTEST,
+    Command.PROMOTE,
+    Command.OPERATE,
 )
 
 
@@ -140,45 +140,45 @@ def _choices(choices: type[StrEnum]) -> str:
 
 def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     """Reject the inputs of other commands instead of silently ignoring them."""
-    command = inputs.operation
+    command = inputs.command
     # The commands that take the form's fields: `operate`, `check-operation`, and the `plan` of an operation.
-    form_commands = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
+    form_commands = (*OPERATING, Command.PLAN) if inputs.operation_name else OPERATING
     on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
     # Each row has an input, a value that is truthy if the input is set, and the commands that support it.
     for name, value, *supported in (
-        ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
-        ("allow-teardown-of", inputs.allow_teardown_of, Operation.RECONCILE),
-        ("plan-file", inputs.plan_file, Operation.RECONCILE, Operation.OPERATE),
+        ("allow-teardown", inputs.allow_teardown, Command.RECONCILE),
+        ("allow-teardown-of", inputs.allow_teardown_of, Command.RECONCILE),
+        ("plan-file", inputs.plan_file, Command.RECONCILE, Command.OPERATE),
         # `_check_plan_file` reports `approve-plan` without a plan file.
-        ("approve-plan", inputs.approve_plan and inputs.plan_file, Operation.RECONCILE),
-        ("fail-on-unplanned", inputs.fail_on_unplanned, Operation.PLAN),
-        ("plan-only", inputs.plan_only, Operation.PLAN),
-        ("compare", inputs.compare, Operation.PLAN),
-        ("plan-stages", inputs.plan_stages, Operation.PLAN),
-        ("run-stages", inputs.run_stages, Operation.PLAN, Operation.RECONCILE, Operation.WAIT),
-        ("stages", inputs.stages, Operation.VALIDATE),
-        ("release-branches", inputs.release_branches, Operation.VALIDATE, Operation.SELECT_PIPELINES),
-        ("skip-environments", inputs.skip_environments, Operation.VALIDATE, Operation.SELECT_PIPELINES),
-        ("require-environment", inputs.require_environment, Operation.VALIDATE, Operation.SELECT_PIPELINES),
-        ("pipelines", inputs.pipelines, Operation.SELECT_PIPELINES),
-        ("omitted-pipelines", inputs.omitted_pipelines, Operation.RECONCILE),
-        ("require-stages-for", inputs.require_stages_for, Operation.WAIT),
-        ("approve", inputs.approve, Operation.RECONCILE, Operation.TEARDOWN),
-        ("require-review", inputs.require_review, Operation.RECONCILE),
-        ("compare-values", inputs.compare_values is CompareValues.IF_REVIEWED, Operation.RECONCILE, Operation.OPERATE),
-        ("approve-workflow", inputs.approve_workflow, Operation.PLAN, Operation.RECONCILE),
-        ("skip-superseded", inputs.skip_superseded, Operation.PLAN, Operation.RECONCILE),
-        ("wait-for-runs", inputs.wait_for_runs, Operation.PLAN, Operation.WAIT),
-        ("wait-if-newest", inputs.wait_if_newest, Operation.WAIT),
-        ("issue", inputs.issue, Operation.VERIFY),
-        ("path", inputs.path, Operation.PROMOTE),
-        ("revision", inputs.revision, Operation.ATTEST, Operation.PROMOTE, *form_commands),
+        ("approve-plan", inputs.approve_plan and inputs.plan_file, Command.RECONCILE),
+        ("fail-on-unplanned", inputs.fail_on_unplanned, Command.PLAN),
+        ("plan-only", inputs.plan_only, Command.PLAN),
+        ("compare", inputs.compare, Command.PLAN),
+        ("plan-stages", inputs.plan_stages, Command.PLAN),
+        ("run-stages", inputs.run_stages, Command.PLAN, Command.RECONCILE, Command.WAIT),
+        ("stages", inputs.stages, Command.VALIDATE),
+        ("release-branches", inputs.release_branches, Command.VALIDATE, Command.SELECT_PIPELINES),
+        ("skip-environments", inputs.skip_environments, Command.VALIDATE, Command.SELECT_PIPELINES),
+        ("require-environment", inputs.require_environment, Command.VALIDATE, Command.SELECT_PIPELINES),
+        ("pipelines", inputs.pipelines, Command.SELECT_PIPELINES),
+        ("omitted-pipelines", inputs.omitted_pipelines, Command.RECONCILE),
+        ("require-stages-for", inputs.require_stages_for, Command.WAIT),
+        ("approve", inputs.approve, Command.RECONCILE, Command.TEARDOWN),
+        ("require-review", inputs.require_review, Command.RECONCILE),
+        ("compare-values", inputs.compare_values is CompareValues.IF_REVIEWED, Command.RECONCILE, Command.OPERATE),
+        ("approve-workflow", inputs.approve_workflow, Command.PLAN, Command.RECONCILE),
+        ("skip-superseded", inputs.skip_superseded, Command.PLAN, Command.RECONCILE),
+        ("wait-for-runs", inputs.wait_for_runs, Command.PLAN, Command.WAIT),
+        ("wait-if-newest", inputs.wait_if_newest, Command.WAIT),
+        ("issue", inputs.issue, Command.VERIFY),
+        ("path", inputs.path, Command.PROMOTE),
+        ("revision", inputs.revision, Command.ATTEST, Command.PROMOTE, *form_commands),
         ("reason", inputs.reason, *_COMMANDS_WITH_REASON),
         ("operation", inputs.operation_name, *form_commands),
         ("unit", inputs.unit, *form_commands),
         ("id", inputs.id, *form_commands),
         ("from-environment", inputs.from_environment, *form_commands),
-        ("on-pause", on_pause, Operation.RECONCILE, Operation.WAIT, *form_commands),
+        ("on-pause", on_pause, Command.RECONCILE, Command.WAIT, *form_commands),
     ):
         if value and command not in supported:
             problems.add(_misplaced(name, command, " and ".join(supported)))
@@ -194,27 +194,27 @@ def _check_combinations(inputs: ActionInputs, problems: Problems) -> None:
     if len(inputs.comment_key) > LONGEST_KEY:
         message = f"The input comment-key has {len(inputs.comment_key)} characters; the maximum is {LONGEST_KEY}."
         problems.add(_invalid(message, "use a shorter key that is unique within the pull request"))
-    if inputs.operation is Operation.PREVIEW:
+    if inputs.command is Command.PREVIEW:
         _check_preview(inputs, problems)
 
 
 def _check_required(inputs: ActionInputs, problems: Problems) -> None:
-    command = inputs.operation
-    if command is Operation.WAIT and not inputs.wait_for_runs:
+    command = inputs.command
+    if command is Command.WAIT and not inputs.wait_for_runs:
         problems.add(_invalid("The command wait requires wait-for-runs.", "set `wait-for-runs: 30m`"))
-    ignores_reviews = command is Operation.RECONCILE and not inputs.require_review
+    ignores_reviews = command is Command.RECONCILE and not inputs.require_review
     if ignores_reviews and inputs.compare_values is CompareValues.IF_REVIEWED:
         message = "The input `compare-values: if-reviewed` requires require-review."
         problems.add(_invalid(message, "set `require-review: true`, or remove `compare-values`"))
 
 
 def _check_selection(inputs: ActionInputs, problems: Problems) -> None:
-    command = inputs.operation
+    command = inputs.command
     has_selector_or_group = inputs.selectors or inputs.groups
-    if command is Operation.SELECT_PIPELINES and (inputs.environments or has_selector_or_group or inputs.arguments):
+    if command is Command.SELECT_PIPELINES and (inputs.environments or has_selector_or_group or inputs.arguments):
         fix = "remove `environment`, `selector`, `group` and `args`"
         problems.add(_invalid("The command select-pipelines considers the whole project.", fix))
-    if command is Operation.PROMOTE and (not inputs.path or inputs.environments or has_selector_or_group):
+    if command is Command.PROMOTE and (not inputs.path or inputs.environments or has_selector_or_group):
         problems.add(
             _invalid(
                 "The command promote takes a path, which determines the environments.",
@@ -226,10 +226,10 @@ def _check_selection(inputs: ActionInputs, problems: Problems) -> None:
 def _check_single_environment(inputs: ActionInputs, problems: Problems) -> None:
     if len(inputs.environments) == 1 and not (inputs.selectors or inputs.groups):
         return
-    command = inputs.operation
+    command = inputs.command
     for subject, applies in (
-        (f"The command {command.value}", command in (Operation.TEARDOWN, Operation.ATTEST, Operation.OPERATE)),
-        ("The plan of an operation", command is Operation.PLAN and inputs.operation_name),
+        (f"The command {command.value}", command in (Command.TEARDOWN, Command.ATTEST, Command.OPERATE)),
+        ("The plan of an operation", command is Command.PLAN and inputs.operation_name),
         ("The input require-review", inputs.require_review),
         ("The input wait-for-runs", inputs.wait_for_runs),
         ("The input issue", inputs.issue),
@@ -275,7 +275,7 @@ def _check_plan_stages(inputs: ActionInputs, problems: Problems) -> None:
         problems.add(_invalid("The input plan-stages plans whole environments and does not wait.", fix))
 
 
-def _misplaced(name: str, command: Operation, supported: str) -> NylError:
+def _misplaced(name: str, command: Command, supported: str) -> NylError:
     return _invalid(
         f"The input {name} is not supported by the command {command.value}.",
         f"remove the input; it applies only to {supported}",

@@ -2,7 +2,7 @@
 
 The inputs `command` and `operation` of nyl's GitHub Action are stored in `ActionInputs` like this:
 
-    command: plan      operation=Operation.PLAN
+    command: plan      command=Command.PLAN
     operation: hold    operation_name="hold", as chosen in the form that starts the `nyl-operate` workflow
 """
 
@@ -17,7 +17,7 @@ _KEPT_KEY_LENGTH = 120
 """How much of a long comment key is kept, before a hash. The result stays below the limit, `LONGEST_KEY`."""
 
 
-class Operation(StrEnum):
+class Command(StrEnum):
     """The values of the input `command`."""
 
     PLAN = "plan"
@@ -69,8 +69,7 @@ class ActionInputs:
     Most fields have their input's name, such as `plan_file` for `plan-file`. `action_inputs` shows the exceptions.
     """
 
-    operation: Operation
-    """The input `command`."""
+    command: Command
     environments: tuple[str, ...] = ()
     selectors: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -146,15 +145,15 @@ class ActionInputs:
 
 
 WRITING = (
-    Operation.RECONCILE,
-    Operation.TEARDOWN,
-    Operation.VERIFY,
-    Operation.ATTEST,
-    Operation.PROMOTE,
-    Operation.PREVIEW,
+    Command.RECONCILE,
+    Command.TEARDOWN,
+    Command.VERIFY,
+    Command.ATTEST,
+    Command.PROMOTE,
+    Command.PREVIEW,
 )
 """Commands that may commit and therefore need an author."""
-OPERATING = (Operation.OPERATE, Operation.CHECK_OPERATION)
+OPERATING = (Command.OPERATE, Command.CHECK_OPERATION)
 """Commands whose inputs are the fields of the `nyl-operate` form."""
 
 
@@ -164,7 +163,7 @@ def comment_key(inputs: ActionInputs) -> str:
         return inputs.comment_key
     folder = [] if inputs.working_directory == "." else [inputs.working_directory]
     selection = [inputs.path] if inputs.path else [*inputs.environments, *inputs.selectors, *inputs.groups]
-    return _shortened(" ".join([inputs.operation.value, *selection, *folder]))
+    return _shortened(" ".join([inputs.command.value, *selection, *folder]))
 
 
 def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
@@ -173,7 +172,7 @@ def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
     The key of a deployment's result includes the run and the attempt, so that no later run replaces that comment.
     """
     key = comment_key(inputs)
-    if inputs.operation not in (Operation.RECONCILE, Operation.TEARDOWN, Operation.WAIT):
+    if inputs.command not in (Command.RECONCILE, Command.TEARDOWN, Command.WAIT):
         return key
     # A `comment-key` input may have the maximum length, which leaves no room for the suffix.
     return f"{_shortened(key)} {environ.get('GITHUB_RUN_ID', '')}.{environ.get('GITHUB_RUN_ATTEMPT', '')}"

@@ -6,7 +6,7 @@ import pytest
 
 from nyl.action.command_lines import ReportFiles, command_line
 from nyl.action.input_parsing import PREFIX, action_inputs
-from nyl.action.inputs import ActionInputs, CommentMode, Operation, comment_key
+from nyl.action.inputs import ActionInputs, Command, CommentMode, comment_key
 from nyl.action.plan_file import plan_approvals
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -19,32 +19,32 @@ def variables(inputs: Mapping[str, str]) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("inputs", "expected"),
     [
-        ({}, ActionInputs(Operation.PLAN)),
-        ({"command": " verify "}, ActionInputs(Operation.VERIFY)),
+        ({}, ActionInputs(Command.PLAN)),
+        ({"command": " verify "}, ActionInputs(Command.VERIFY)),
         (
             {"environment": "dev, staging\nproduction dev"},
-            ActionInputs(Operation.PLAN, environments=("dev", "staging", "production")),
+            ActionInputs(Command.PLAN, environments=("dev", "staging", "production")),
         ),
-        ({"group": "all"}, ActionInputs(Operation.PLAN, groups=("all",))),
-        ({"selector": "a=b,c=d\ne=f"}, ActionInputs(Operation.PLAN, selectors=("a=b,c=d", "e=f"))),
+        ({"group": "all"}, ActionInputs(Command.PLAN, groups=("all",))),
+        ({"selector": "a=b,c=d\ne=f"}, ActionInputs(Command.PLAN, selectors=("a=b,c=d", "e=f"))),
         (
             {"args": "--reason\r\nit must, be so\n\n  --fail-fast  \n"},
-            ActionInputs(Operation.PLAN, arguments=("--reason", "it must, be so", "--fail-fast")),
+            ActionInputs(Command.PLAN, arguments=("--reason", "it must, be so", "--fail-fast")),
         ),
-        ({"working-directory": "infra"}, ActionInputs(Operation.PLAN, working_directory="infra")),
+        ({"working-directory": "infra"}, ActionInputs(Command.PLAN, working_directory="infra")),
         (
             {"comment": "never", "comment-key": "k"},
-            ActionInputs(Operation.PLAN, comment=CommentMode.NEVER, comment_key="k"),
+            ActionInputs(Command.PLAN, comment=CommentMode.NEVER, comment_key="k"),
         ),
         (
             {"command": "reconcile", "approve": "db\nweb=sha256:00\n", "allow-teardown": "True"},
-            ActionInputs(Operation.RECONCILE, approve=("db", "web=sha256:00"), allow_teardown=True),
+            ActionInputs(Command.RECONCILE, approve=("db", "web=sha256:00"), allow_teardown=True),
         ),
         (
             {"summary": "false", "fail-on-waiting": "true"},
-            ActionInputs(Operation.PLAN, summary=False, fail_on_waiting=True),
+            ActionInputs(Command.PLAN, summary=False, fail_on_waiting=True),
         ),
-        ({"command": "teardown", "environment": "dev"}, ActionInputs(Operation.TEARDOWN, environments=("dev",))),
+        ({"command": "teardown", "environment": "dev"}, ActionInputs(Command.TEARDOWN, environments=("dev",))),
     ],
 )
 def test_inputs_are_read_from_variables(inputs: dict[str, str], expected: ActionInputs) -> None:
@@ -97,9 +97,9 @@ REPORTS = ("--report=json:/r/report.json", "--report=markdown:/r/report.md", "--
 @pytest.mark.parametrize(
     ("inputs", "author", "expected"),
     [
-        (ActionInputs(Operation.VALIDATE), None, ("validate", *REPORTS)),
+        (ActionInputs(Command.VALIDATE), None, ("validate", *REPORTS)),
         (
-            ActionInputs(Operation.PLAN, ("dev", "--local"), ("a=b",), ("g",)),
+            ActionInputs(Command.PLAN, ("dev", "--local"), ("a=b",), ("g",)),
             None,
             (
                 "plan",
@@ -112,7 +112,7 @@ REPORTS = ("--report=json:/r/report.json", "--report=markdown:/r/report.md", "--
             ),
         ),
         (
-            ActionInputs(Operation.RECONCILE, ("dev",), approve=("db=sha256:0",), allow_teardown=True),
+            ActionInputs(Command.RECONCILE, ("dev",), approve=("db=sha256:0",), allow_teardown=True),
             "A <a@b>",
             (
                 "reconcile",
@@ -124,18 +124,18 @@ REPORTS = ("--report=json:/r/report.json", "--report=markdown:/r/report.md", "--
             ),
         ),
         (
-            ActionInputs(Operation.RECONCILE, arguments=("--author", "B <b@c>")),
+            ActionInputs(Command.RECONCILE, arguments=("--author", "B <b@c>")),
             "A <a@b>",
             ("reconcile", *REPORTS, "--author", "B <b@c>"),
         ),
         (
-            ActionInputs(Operation.PLAN, ("$(touch pwned)",), arguments=("--unit", "a b; c"), preview=False),
+            ActionInputs(Command.PLAN, ("$(touch pwned)",), arguments=("--unit", "a b; c"), preview=False),
             None,
             ("plan", "--environment=$(touch pwned)", *REPORTS, "--unit", "a b; c"),
         ),
-        (ActionInputs(Operation.PLAN, arguments=("--teardown",)), None, ("plan", *REPORTS, "--teardown")),
+        (ActionInputs(Command.PLAN, arguments=("--teardown",)), None, ("plan", *REPORTS, "--teardown")),
         (
-            ActionInputs(Operation.PROMOTE, path="--help", revision="c", reason="a\n--b"),
+            ActionInputs(Command.PROMOTE, path="--help", revision="c", reason="a\n--b"),
             None,
             ("promote", "--revision=c", "--reason=a\n--b", *REPORTS, "--", "--help"),
         ),
@@ -147,15 +147,15 @@ def test_inputs_become_a_command_line(inputs: ActionInputs, author: str | None, 
 
 def test_jobs_for_different_environments_have_comments_of_their_own() -> None:
     inputs = [
-        ActionInputs(Operation.PLAN, (name,), working_directory=directory) for name in "ab" for directory in (".", "x")
+        ActionInputs(Command.PLAN, (name,), working_directory=directory) for name in "ab" for directory in (".", "x")
     ]
     assert len({comment_key(each) for each in inputs}) == 4
     assert comment_key(inputs[0]) == "plan a"
 
 
 def test_a_given_key_wins_and_a_long_one_is_shortened_but_stays_its_own() -> None:
-    assert comment_key(ActionInputs(Operation.PLAN, comment_key="mine")) == "mine"
-    long = [ActionInputs(Operation.PLAN, ("e" * 300 + name,)) for name in "ab"]
+    assert comment_key(ActionInputs(Command.PLAN, comment_key="mine")) == "mine"
+    long = [ActionInputs(Command.PLAN, ("e" * 300 + name,)) for name in "ab"]
     keys = {comment_key(each) for each in long}
     assert len(keys) == 2
     assert all(len(each) < 200 for each in keys)
@@ -168,5 +168,5 @@ def test_a_given_digest_takes_precedence_over_the_plan_file(tmp_path, approve, c
     file = tmp_path / "plan.json"
     units = {"db": {"action": "await-approval", "changeDigest": "sha256:1"}}
     file.write_text(json.dumps({"environments": {"dev": {"units": units}}}))
-    inputs = ActionInputs(Operation.RECONCILE, approve=(approve,), approve_plan=True, plan_file=str(file))
+    inputs = ActionInputs(Command.RECONCILE, approve=(approve,), approve_plan=True, plan_file=str(file))
     assert plan_approvals(inputs) == copied

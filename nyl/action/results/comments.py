@@ -7,14 +7,14 @@ Each `with_*` function returns a changed `StepReport`. Its `markdown` is the pul
 job summary, and its `report` has the command's diagnostics. A `document` is the command's whole JSON report, with a
 `section` for each environment. The *plan file* is the JSON report of an earlier plan step.
 
-A step runs a command, such as `plan` (`inputs.operation`). It may do so for an *operation* that a person has selected
+A step runs a command, such as `plan`. It may do so for an *operation* that a person has selected
 in the `nyl-operate` workflow, such as `rollback` (`inputs.operation_name`).
 """
 
 from collections.abc import Sequence
 
 from nyl.action.github_run import open_workspace
-from nyl.action.inputs import ActionInputs, Operation, step_key
+from nyl.action.inputs import ActionInputs, Command, step_key
 from nyl.action.plan_file import planned_section, planned_units
 from nyl.action.report_context import approve_workflow_url, markdown_context
 from nyl.action.results.outcomes import StepReport, has_failed
@@ -70,7 +70,7 @@ def comment_limit(inputs: ActionInputs, process: Surroundings) -> int:
 
 def bare_summary(inputs: ActionInputs, exit: Exit) -> str:
     """Return the summary for a command that wrote no report."""
-    subject = f"The operation `{inputs.operation_name}`" if inputs.operation_name else f"`nyl {inputs.operation}`"
+    subject = f"The operation `{inputs.operation_name}`" if inputs.operation_name else f"`nyl {inputs.command}`"
     return f"{subject} exited with code {int(exit)}. See the step's log for details."
 
 
@@ -241,7 +241,7 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
         return step
     workspace = open_workspace(process)
     context = markdown_context(process.environ)
-    is_plan = inputs.operation is Operation.PLAN
+    is_plan = inputs.command is Command.PLAN
 
     # The first note says how long the commit stays deployed, such as until the next merge. That warning is omitted if
     # a pause may keep the commit deployed: either the report announces a pause, or the reconcile is unfinished. An

@@ -16,7 +16,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from nyl.action.inputs import ActionInputs, Operation
+from nyl.action.inputs import ActionInputs, Command
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
@@ -87,7 +87,7 @@ def step_exit(inputs: ActionInputs, exit: Exit) -> Exit:
     """Return the step's exit code. Waiting fails it if `fail-on-waiting` is true, the default except for plan."""
     fails_on_waiting = inputs.fail_on_waiting
     if fails_on_waiting is None:
-        fails_on_waiting = inputs.operation is not Operation.PLAN
+        fails_on_waiting = inputs.command is not Command.PLAN
     return Exit.OK if exit is Exit.WAITING and not fails_on_waiting else exit
 
 
@@ -114,7 +114,7 @@ def _plans_deployment(inputs: ActionInputs, environ: Mapping[str, str]) -> bool:
     if context is None or context.event not in (PUSH, WORKFLOW_DISPATCH):
         return False
     # The input `plan-only` means that no job applies the plan.
-    if inputs.operation is not Operation.PLAN or inputs.plan_only:
+    if inputs.command is not Command.PLAN or inputs.plan_only:
         return False
     # Other branches can deploy too. Their plans are recognized by `skip-superseded`, which only deployments set.
     return context.ref == f"refs/heads/{context.default_branch}" or inputs.skip_superseded
@@ -150,10 +150,10 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
     from nyl.action.stages.newer_commits import moved_branch_reason, superseded_reason
     from nyl.action.stages.stage_facts import other_later_pipelines
 
-    reason = superseded_reason(inputs.operation, step.exit, step.report.diagnostics, process)
+    reason = superseded_reason(inputs.command, step.exit, step.report.diagnostics, process)
     # A new commit on the job's branch can also supersede a step that has no error. That applies to a plan, and to a
     # reconcile that was not started because of the commit, and so reports no environments.
-    has_deployed_nothing = inputs.operation is Operation.PLAN or not step.report.environments
+    has_deployed_nothing = inputs.command is Command.PLAN or not step.report.environments
     if reason is None and has_deployed_nothing:
         reason = moved_branch_reason(inputs, process)
     if reason is None:
@@ -170,7 +170,7 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
         note += f"\n> [!WARNING]\n> {advice}\n"
 
     # A reconcile that ends waiting was superseded only in part. It may have deployed other units, so its report stays.
-    keeps_report = step.exit is Exit.WAITING and inputs.operation is Operation.RECONCILE
+    keeps_report = step.exit is Exit.WAITING and inputs.command is Command.RECONCILE
     remaining = tuple(problem for problem in step.report.diagnostics if problem.code is not Code.SOURCE_SUPERSEDED)
     return replace(
         step,

@@ -17,7 +17,7 @@ from contextlib import suppress
 from datetime import timedelta
 
 from nyl.action.github_run import open_workspace
-from nyl.action.inputs import ActionInputs, Operation
+from nyl.action.inputs import ActionInputs, Command
 from nyl.core.clock import format_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
@@ -149,14 +149,14 @@ def read_moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str
 
 
 def superseded_reason(
-    operation: Operation, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
+    operation: Command, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
 ) -> str | None:
     """Return why the step's command left its work to a newer commit, or None if it did not or also failed."""
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
     is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
     # If the command left only some units to a newer commit, it exits as waiting. A reconcile has then done its part. A
     # plan has not: unless its other units are applied, frequent merges could prevent every deployment.
-    may_be_superseded_in_part = exit is Exit.WAITING and operation is Operation.RECONCILE and not errors
+    may_be_superseded_in_part = exit is Exit.WAITING and operation is Command.RECONCILE and not errors
     if is_superseded:
         causes = errors
     elif may_be_superseded_in_part:

@@ -1,6 +1,6 @@
 """Run a step of the Action that has a command, such as `command: plan` with `environment: dev`.
 
-`run_command_step` does the following. `inputs.operation` is the command, here `Operation.PLAN`.
+`run_command_step` does the following. `inputs.command` is the command, here `Command.PLAN`.
 
 1. Wait for the environment's other runs, if the inputs request that.
 2. Check that the step may start, and complete its inputs, for example with approvals.
@@ -19,7 +19,7 @@ from pathlib import Path
 
 from nyl.action.command_lines import ReportFiles, command_line
 from nyl.action.github_run import open_workspace
-from nyl.action.inputs import WRITING, ActionInputs, OnPause, Operation
+from nyl.action.inputs import WRITING, ActionInputs, Command, OnPause
 from nyl.action.plan_file import plan_approvals
 from nyl.action.results.outcomes import step_exit
 from nyl.cli.action.publishing import publish, publish_failed_wait
@@ -47,15 +47,15 @@ def run_command_step(inputs: ActionInputs, directory: Path, process: Surrounding
     except NylError as error:
         # `publish_failed_wait` comments that the change was not deployed. A pull request's plan deploys nothing anyway,
         # and that comment would replace the one with the previous plan.
-        if inputs.operation is Operation.PLAN and _pull_request(process.environ) is not None:
+        if inputs.command is Command.PLAN and _pull_request(process.environ) is not None:
             raise
         return publish_failed_wait(inputs, error, process)
     inputs = check_and_complete(inputs, directory, process)
     if inputs.plan_stages is not None:
         return _plan_stages(inputs, directory, process)
-    if inputs.operation is Operation.SELECT_PIPELINES:
+    if inputs.command is Command.SELECT_PIPELINES:
         return _select_pipelines(inputs)
-    if inputs.operation is Operation.WAIT:
+    if inputs.command is Command.WAIT:
         return Exit.OK
     files = ReportFiles.within(directory)
     exit_code = _run_and_publish(inputs, files, process, may_have_state=may_have_state)
@@ -79,9 +79,9 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
     narrows_stages = inputs.skip_environments or inputs.require_environment
     if inputs.require_stages_for or inputs.skip_superseded or narrows_stages:
         _check_stages(inputs, process)
-    if inputs.operation is Operation.VALIDATE and not (inputs.stages or inputs.arguments):
+    if inputs.command is Command.VALIDATE and not (inputs.stages or inputs.arguments):
         inputs = replace(inputs, stages=github_settings(process).stages)
-    if inputs.operation in (Operation.PLAN, Operation.VERIFY):
+    if inputs.command in (Command.PLAN, Command.VERIFY):
         inputs = _tolerate_withheld_variables(inputs, process)
     if inputs.require_review:
         from nyl.cli.action.review import with_review
@@ -89,7 +89,7 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
         # Sets `is_reviewed` if a reviewer approved the run. Otherwise, it writes the changes that a person has seen,
         # for example in a plan comment, to `shown.json`. The reconcile may destroy only those.
         inputs = with_review(inputs, directory / "shown.json", process)
-    if inputs.operation is Operation.RECONCILE and inputs.on_pause is not OnPause.WARN:
+    if inputs.command is Command.RECONCILE and inputs.on_pause is not OnPause.WARN:
         from nyl.cli.action.pauses import with_pause_limit
 
         # Makes the reconcile stop at a pause, unless a person has approved a plan that showed it.
@@ -158,7 +158,7 @@ def _approve_plan_file(inputs: ActionInputs, process: Surroundings) -> ActionInp
 
 
 def _run_and_publish(inputs: ActionInputs, files: ReportFiles, process: Surroundings, *, may_have_state: bool) -> Exit:
-    if inputs.operation is Operation.PREVIEW:
+    if inputs.command is Command.PREVIEW:
         from nyl.cli.action.previews import run_preview
 
         # `run_preview` completes the inputs with the subcommand of `nyl preview` to run.
@@ -188,7 +188,7 @@ def _must_yield_to_newer_commit(inputs: ActionInputs, process: Surroundings) -> 
     Raises NYL-REMOTE-UNAVAILABLE if the branch cannot be read. The reconcile does not repeat this check, so it could
     otherwise deploy a tag that a newer commit has withdrawn.
     """
-    if not (inputs.skip_superseded and inputs.operation is Operation.RECONCILE):
+    if not (inputs.skip_superseded and inputs.command is Command.RECONCILE):
         return False
     from nyl.action.stages.newer_commits import read_moved_branch_reason
 
@@ -241,7 +241,7 @@ def final_exit_code(inputs: ActionInputs, files: ReportFiles, published_exit_cod
 def _annotate_failure(inputs: ActionInputs, files: ReportFiles, exit_code: Exit) -> None:
     from nyl.action.results.failures import unexplained_failure
 
-    if text := unexplained_failure(inputs.operation.value, files.document(), exit_code):
+    if text := unexplained_failure(inputs.command.value, files.document(), exit_code):
         write_out(f"{workflow_command('error', text, title='nyl')}\n")
 
 
@@ -297,7 +297,7 @@ def _export_token(inputs: ActionInputs) -> None:
 
 def _fallback_author(inputs: ActionInputs, process: Surroundings) -> str | None:
     """Return the workflow's actor as the commit author if Git has no identity."""
-    may_commit = inputs.operation in WRITING
+    may_commit = inputs.command in WRITING
     if not may_commit or _has_git_identity(process):
         return None
     return workflow_actor(process.environ)

@@ -5,7 +5,7 @@ import pytest
 import yaml
 
 from nyl.action.input_parsing import PREFIX, action_inputs
-from nyl.action.inputs import Operation
+from nyl.action.inputs import Command
 from nyl.action.operations.forms import applies_plan, applying_inputs, check_form, operation_line, planning_inputs
 from nyl.core.diagnostics import NylError
 from tests.support.actions.runner import ACTION
@@ -89,7 +89,7 @@ def test_an_invalid_form_names_its_fix(operation, fields, fix):
 def test_a_teardown_is_limited_to_the_reviewed_plan(tmp_path, operation, planned, entered, approval):
     step = applying_inputs(checked(operation, id=entered, plan_file=plan_file(tmp_path, **planned)))
 
-    assert (step.operation, step.approve) == (Operation.TEARDOWN, (approval,))
+    assert (step.command, step.approve) == (Command.TEARDOWN, (approval,))
     assert ("--confirm-removed" in step.arguments) == (operation == "confirm-removed")
 
 
@@ -114,7 +114,7 @@ def test_a_move_requires_the_hold_of_the_environment_whose_gate_it_does_not_pass
 def test_a_reapply_is_limited_to_the_reviewed_plan():
     step = applying_inputs(checked("reapply", plan_file="plan.json"))
 
-    assert (step.operation, step.plan_file, step.require_review) == (Operation.RECONCILE, "plan.json", True)
+    assert (step.command, step.plan_file, step.require_review) == (Command.RECONCILE, "plan.json", True)
 
 
 @pytest.mark.parametrize(("operation", "file"), [("reapply", ""), ("teardown", ""), ("teardown", "missing.json")])

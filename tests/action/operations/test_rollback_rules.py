@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.action.inputs import ActionInputs, Operation
+from nyl.action.inputs import ActionInputs, Command
 from nyl.action.operations import rollback_rules as rules
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
@@ -11,8 +11,8 @@ from nyl.engine.rules.rollback_choice import RollbackSpec
 
 PROMOTION = PromotionChoice("images", state_revision="abc")
 ROLLBACK = RollbackSpec("prod", "bad", 2, "good", source="good", units=("app",), promotion=PROMOTION)
-FIRST_JOB = ActionInputs(Operation.PLAN, ("prod",), operation_name="rollback")
-SECOND_JOB = ActionInputs(Operation.OPERATE, ("prod",), operation_name="rollback")
+FIRST_JOB = ActionInputs(Command.PLAN, ("prod",), operation_name="rollback")
+SECOND_JOB = ActionInputs(Command.OPERATE, ("prod",), operation_name="rollback")
 
 
 def test_the_first_job_only_assumes_the_promotion():

@@ -8,7 +8,7 @@ import pytest
 from msgspec import to_builtins
 
 from nyl.action.command_lines import ReportFiles
-from nyl.action.inputs import ActionInputs, Operation
+from nyl.action.inputs import ActionInputs, Command
 from nyl.action.operations import revisions, rollbacks
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -31,7 +31,7 @@ def inputs(tmp_path, monkeypatch):
     monkeypatch.setattr(rollbacks, "find_rollback", lambda *_: CHOICE)
     file = tmp_path / "plan.json"
     file.write_text(json.dumps({"rollback": to_builtins(CHOICE.rollback)}))
-    return ActionInputs(Operation.OPERATE, ("dev",), operation_name="rollback", plan_file=str(file))
+    return ActionInputs(Command.OPERATE, ("dev",), operation_name="rollback", plan_file=str(file))
 
 
 def test_the_second_job_gets_the_choice_of_the_first(inputs):

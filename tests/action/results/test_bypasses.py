@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from nyl.action.inputs import ActionInputs, Operation
+from nyl.action.inputs import ActionInputs, Command
 from nyl.action.results.bypasses import bypass_advice
 from nyl.core.structs import replace
 from nyl.core.system import surroundings
@@ -27,7 +27,7 @@ def advice(world, later, branch="main", **form):
     event.write_text(json.dumps({"inputs": form}))
     run = {"ACTIONS": "true", "EVENT_PATH": str(event), "REPOSITORY": "acme/shop", "REF": f"refs/heads/{branch}"}
     environ = world.environ | {f"GITHUB_{name}": value for name, value in run.items()}
-    inputs = ActionInputs(Operation.RECONCILE, ("a-staging",), run_stages=(("a-staging",), tuple(later.split())))
+    inputs = ActionInputs(Command.RECONCILE, ("a-staging",), run_stages=(("a-staging",), tuple(later.split())))
     return bypass_advice(inputs, replace(surroundings(), environ=environ))
 
 

@@ -1,6 +1,6 @@
 """A waiting run's comment says why a merge did not count."""
 
-from nyl.action.inputs import ActionInputs, Operation
+from nyl.action.inputs import ActionInputs, Command
 from nyl.action.results.comments import objections_alert, with_objections
 from nyl.action.results.outcomes import StepReport
 from nyl.core.exits import Exit
@@ -12,7 +12,7 @@ def test_only_a_unit_that_waits_is_explained():
     objections = (("db", 1, Objection.UNATTENDED), ("web", 1, Objection.UNATTENDED))
     units = {"db": {"result": "awaiting-approval", "cause": "unseen"}, "web": {"result": "executed"}}
     step = StepReport(Exit.WAITING, WrittenReport(), "## Reconcile\n\nText", "## Reconcile\n\nText")
-    inputs = ActionInputs(Operation.RECONCILE, objections=objections)
+    inputs = ActionInputs(Command.RECONCILE, objections=objections)
 
     explained = with_objections(inputs, step, {"environments": {"dev": {"units": units}}})
 

@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from nyl.action.command_lines import ReportFiles
-from nyl.action.inputs import ActionInputs, Operation
+from nyl.action.inputs import ActionInputs, Command
 from nyl.action.results.waiting_repairs import tolerated_repairs
 from nyl.cli.action.publishing import publish
 from nyl.core.exits import Exit
@@ -17,7 +17,7 @@ from nyl.state.model.documents import Observation, ObservationType
 from tests.engine.builders import EARLIER, KEY, NOW, Estate, landed, unit
 from tests.support.actions.files import RunnerFiles
 
-STAGE = ActionInputs(Operation.RECONCILE, ("dev",), run_stages=(("dev",), ("prod",)))
+STAGE = ActionInputs(Command.RECONCILE, ("dev",), run_stages=(("dev",), ("prod",)))
 DB = unit("db")
 WEB = unit("web", "db", teardown=["true"])
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from nyl.action.inputs import ActionInputs, OnPause, Operation
+from nyl.action.inputs import ActionInputs, Command, OnPause
 from nyl.cli.action import pauses
 
 
@@ -25,6 +25,6 @@ def test_only_a_new_approval_of_a_plan_with_the_alert_resumes(facts, resumes, tm
     plan = tmp_path / "plan.json"
     plan.write_text(json.dumps({"environments": {"dev": {"pause": {"run": "7"}} if "alert" in facts else {}}}))
     mode = OnPause.RESUME if "form" in facts else OnPause.STOP
-    inputs = ActionInputs(Operation.RECONCILE, ("dev",), plan_file=str(plan), on_pause=mode)
+    inputs = ActionInputs(Command.RECONCILE, ("dev",), plan_file=str(plan), on_pause=mode)
 
     assert ("--resume-pause=7" in pauses.with_pause_limit(inputs, process=None).arguments) is resumes

@@ -1,7 +1,7 @@
 import pytest
 
 from nyl.action.command_lines import ReportFiles
-from nyl.action.inputs import ActionInputs, CommentMode, Operation
+from nyl.action.inputs import ActionInputs, Command, CommentMode
 from nyl.action.results.outcomes import StepReport, StepResult, deciding_exit, step_exit, step_result
 from nyl.cli.action.posting import report_comment_failure, wants_comment
 from nyl.cli.action.publishing import publish
@@ -52,15 +52,15 @@ def test_the_result_follows_the_exit_code(exit: Exit, would_change: bool, expect
     assert step_result(exit, would_change=would_change) is expected
 
 
-@pytest.mark.parametrize("operation", Operation)
+@pytest.mark.parametrize("operation", Command)
 @pytest.mark.parametrize("exit", Exit)
-def test_the_exit_code_decides_the_step(operation: Operation, exit: Exit) -> None:
-    passes = exit is Exit.OK or (exit is Exit.WAITING and operation is Operation.PLAN)
+def test_the_exit_code_decides_the_step(operation: Command, exit: Exit) -> None:
+    passes = exit is Exit.OK or (exit is Exit.WAITING and operation is Command.PLAN)
     assert step_exit(ActionInputs(operation), exit) is (Exit.OK if passes else exit)
 
 
-@pytest.mark.parametrize("operation", Operation)
-def test_fail_on_waiting_overrides_what_waiting_means(operation: Operation) -> None:
+@pytest.mark.parametrize("operation", Command)
+def test_fail_on_waiting_overrides_what_waiting_means(operation: Command) -> None:
     assert step_exit(ActionInputs(operation, fail_on_waiting=True), Exit.WAITING) is Exit.WAITING
     assert step_exit(ActionInputs(operation, fail_on_waiting=False), Exit.WAITING) is Exit.OK
     assert step_exit(ActionInputs(operation, fail_on_waiting=False), Exit.FAILED) is Exit.FAILED
@@ -69,13 +69,13 @@ def test_fail_on_waiting_overrides_what_waiting_means(operation: Operation) -> N
 @pytest.mark.parametrize(
     ("operation", "environment", "exit", "stopped"),
     [
-        (Operation.RECONCILE, "qa", Exit.FAILED, "`eu`, `us`"),
-        (Operation.RECONCILE, "eu", Exit.WAITING, "`us`"),
-        (Operation.PLAN, "eu", Exit.ERROR, "`us`"),
-        (Operation.PLAN, "eu", Exit.WAITING, ""),
-        (Operation.RECONCILE, "eu", Exit.OK, ""),
-        (Operation.RECONCILE, "us", Exit.FAILED, ""),
-        (Operation.RECONCILE, "unlisted", Exit.FAILED, ""),
+        (Command.RECONCILE, "qa", Exit.FAILED, "`eu`, `us`"),
+        (Command.RECONCILE, "eu", Exit.WAITING, "`us`"),
+        (Command.PLAN, "eu", Exit.ERROR, "`us`"),
+        (Command.PLAN, "eu", Exit.WAITING, ""),
+        (Command.RECONCILE, "eu", Exit.OK, ""),
+        (Command.RECONCILE, "us", Exit.FAILED, ""),
+        (Command.RECONCILE, "unlisted", Exit.FAILED, ""),
     ],
 )
 def test_a_failing_step_lists_the_later_stages(tmp_path, operation, environment, exit, stopped):
@@ -89,13 +89,13 @@ def test_a_failing_step_lists_the_later_stages(tmp_path, operation, environment,
 @pytest.mark.parametrize(
     ("event", "branch", "inputs", "expected"),
     [
-        ("push", "main", ActionInputs(Operation.PLAN), Exit.WAITING),
-        ("workflow_dispatch", "release", ActionInputs(Operation.PLAN, skip_superseded=True), Exit.WAITING),
-        ("push", "release", ActionInputs(Operation.PLAN), Exit.ERROR),
-        ("schedule", "main", ActionInputs(Operation.PLAN), Exit.ERROR),
-        ("push", "main", ActionInputs(Operation.PLAN, plan_only=True), Exit.ERROR),
-        ("push", "main", ActionInputs(Operation.PLAN, arguments=("--fail-on-leaving",)), Exit.ERROR),
-        ("push", "main", ActionInputs(Operation.RECONCILE), Exit.ERROR),
+        ("push", "main", ActionInputs(Command.PLAN), Exit.WAITING),
+        ("workflow_dispatch", "release", ActionInputs(Command.PLAN, skip_superseded=True), Exit.WAITING),
+        ("push", "release", ActionInputs(Command.PLAN), Exit.ERROR),
+        ("schedule", "main", ActionInputs(Command.PLAN), Exit.ERROR),
+        ("push", "main", ActionInputs(Command.PLAN, plan_only=True), Exit.ERROR),
+        ("push", "main", ActionInputs(Command.PLAN, arguments=("--fail-on-leaving",)), Exit.ERROR),
+        ("push", "main", ActionInputs(Command.RECONCILE), Exit.ERROR),
     ],
 )
 def test_a_denial_counts_as_waiting_only_in_the_plan_of_a_deployment(tmp_path, event, branch, inputs, expected) -> None:
