@@ -6,15 +6,11 @@ The inputs `command` and `operation` of nyl's GitHub Action are stored in `Actio
     operation: hold    operation_name="hold", as chosen in the form that starts the `nyl-operate` workflow
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum
 
 from nyl.action.github_run import DEPLOY_OPERATION
-
-_KEPT_KEY_LENGTH = 120
-"""How much of a long comment key is kept, before a hash. The result stays below the limit, `LONGEST_KEY`."""
 
 
 class Command(StrEnum):
@@ -155,34 +151,3 @@ WRITING = (
 """Commands that may commit and therefore need an author."""
 OPERATING = (Command.OPERATE, Command.CHECK_OPERATION)
 """Commands whose inputs are the fields of the `nyl-operate` form."""
-
-
-def comment_key(inputs: ActionInputs) -> str:
-    """Return the input `comment-key`, or else the command and selection, such as `plan dev`. `step_key` extends it."""
-    if inputs.comment_key:
-        return inputs.comment_key
-    folder = [] if inputs.working_directory == "." else [inputs.working_directory]
-    selection = [inputs.path] if inputs.path else [*inputs.environments, *inputs.selectors, *inputs.groups]
-    return _shortened(" ".join([inputs.command.value, *selection, *folder]))
-
-
-def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
-    """Return the key of a step's comment. A later comment with the same key replaces it.
-
-    The key of a deployment's result includes the run and the attempt, so that no later run replaces that comment.
-    """
-    key = comment_key(inputs)
-    if inputs.command not in (Command.RECONCILE, Command.TEARDOWN, Command.WAIT):
-        return key
-    # A `comment-key` input may have the maximum length, which leaves no room for the suffix.
-    return f"{_shortened(key)} {environ.get('GITHUB_RUN_ID', '')}.{environ.get('GITHUB_RUN_ATTEMPT', '')}"
-
-
-def _shortened(key: str) -> str:
-    return key if len(key) <= _KEPT_KEY_LENGTH else f"{key[:_KEPT_KEY_LENGTH]}#{_digest(key)}"
-
-
-def _digest(text: str) -> str:
-    import hashlib
-
-    return hashlib.sha256(text.encode()).hexdigest()[:16]

@@ -6,8 +6,9 @@ import pytest
 
 from nyl.action.command_lines import ReportFiles, command_line
 from nyl.action.input_parsing import PREFIX, action_inputs
-from nyl.action.inputs import ActionInputs, Command, CommentMode, comment_key
+from nyl.action.inputs import ActionInputs, Command, CommentMode
 from nyl.action.plan_file import plan_approvals
+from nyl.action.results.comment_keys import comment_key
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 

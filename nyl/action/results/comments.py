@@ -14,9 +14,10 @@ in the `nyl-operate` workflow, such as `rollback` (`inputs.operation_name`).
 from collections.abc import Sequence
 
 from nyl.action.github_run import open_workspace
-from nyl.action.inputs import ActionInputs, Command, step_key
+from nyl.action.inputs import ActionInputs, Command
 from nyl.action.plan_file import planned_section, planned_units
 from nyl.action.report_context import approve_workflow_url, markdown_context
+from nyl.action.results.comment_keys import step_key
 from nyl.action.results.outcomes import StepReport, has_failed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity

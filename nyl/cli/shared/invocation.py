@@ -28,7 +28,8 @@ from nyl.cli.lazy import is_verbose
 from nyl.cli.shared.diagnosis import diagnose
 from nyl.cli.shared.local_commands import local_diagnostics, local_report
 from nyl.cli.shared.options import works_locally
-from nyl.cli.shared.output import Form, check_targets, emit
+from nyl.cli.shared.output import Form, emit
+from nyl.cli.shared.report_writing import check_targets
 from nyl.cli.signals import cancelling_signals
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit

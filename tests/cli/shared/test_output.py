@@ -4,7 +4,8 @@ from pathlib import Path
 import pytest
 
 from nyl.cli.shared.local_commands import local_fix
-from nyl.cli.shared.output import Form, check_targets, comment_in, emit, summary_in
+from nyl.cli.shared.output import Form, emit
+from nyl.cli.shared.report_writing import check_targets, comment_in, summary_in
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit

@@ -1,0 +1,117 @@
+"""Check that a step may start, and complete its inputs."""
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from nyl.action.github_run import open_workspace
+from nyl.action.inputs import ActionInputs, Command, OnPause
+from nyl.action.plan_file import plan_approvals
+from nyl.core.diagnostics import NylError
+from nyl.core.system import Surroundings
+from nyl.git.remote.mirror_credentials import is_dependabot_run
+from nyl.github.context import ActionsContext, PullRequest
+from nyl.project.github_settings import GitHubSettings
+
+COPIED_DIGESTS = "NYL_COPIED_DIGESTS"
+"""Lists the units whose approved digest was copied from a plan file. A digest that a person has entered also waives
+the unit's failed `approval` policies, but a copied digest does not."""
+
+
+def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundings) -> ActionInputs:
+    """Check that the step may start, and return its inputs with the defaults, limits and approvals that they imply."""
+    narrows_stages = inputs.skip_environments or inputs.require_environment
+    if inputs.require_stages_for or inputs.skip_superseded or narrows_stages:
+        _check_stages(inputs, process)
+    if inputs.command is Command.VALIDATE and not (inputs.stages or inputs.arguments):
+        inputs = replace(inputs, stages=github_settings(process).stages)
+    if inputs.command in (Command.PLAN, Command.VERIFY):
+        inputs = _tolerate_withheld_variables(inputs, process)
+    if inputs.require_review:
+        from nyl.cli.action.review import with_review
+
+        # Sets `is_reviewed` if a reviewer approved the run. Otherwise, it writes the changes that a person has seen,
+        # for example in a plan comment, to `shown.json`. The reconcile may destroy only those.
+        inputs = with_review(inputs, directory / "shown.json", process)
+    if inputs.command is Command.RECONCILE and inputs.on_pause is not OnPause.WARN:
+        from nyl.cli.action.pauses import with_pause_limit
+
+        # Makes the reconcile stop at a pause, unless a person has approved a plan that showed it.
+        inputs = with_pause_limit(inputs, process)
+    # Copy the plan file's digests to `inputs.approve` last. Otherwise, `with_review` would take them for digests that a
+    # person has entered after reading the plan.
+    if inputs.approve_plan or (inputs.is_reviewed and inputs.plan_file):
+        inputs = _approve_plan_file(inputs, process)
+    return inputs
+
+
+def _check_stages(inputs: ActionInputs, process: Surroundings) -> None:
+    """Raise NYL-ACTION-INPUT if the step would deploy from the wrong branch or out of order."""
+    from nyl.action.stages import newer_commits, stage_facts
+
+    if unit := inputs.require_stages_for:  # `*` means all units
+        from nyl.cli.action.pauses import reapplied_commit
+
+        # A unit that runs again from a rollback's or a hotfix's commit deploys no new change, so it needs no check.
+        if unit == "*" or reapplied_commit(inputs, unit, process) is None:
+            stage_facts.check_earlier_stages(inputs.environments[0], unit, process)
+    if inputs.skip_superseded:
+        # For example, the branch `release` must not deploy `prod` once `main` has given `prod` another source.
+        newer_commits.check_branch(inputs, process)
+    if inputs.skip_environments or inputs.require_environment:
+        # These inputs leave environments out of `stages`, or require one there. Check their values.
+        stage_facts.check_route(inputs, process)
+
+
+def _tolerate_withheld_variables(inputs: ActionInputs, process: Surroundings) -> ActionInputs:
+    """Keep a unit that cannot be planned from failing the step, if GitHub withholds credentials from this job."""
+    withheld = _withheld_variables(inputs, process)
+    if not withheld:
+        return inputs
+    os.environ["NYL_WITHHELD_VARIABLES"] = " ".join(withheld)  # noqa: TID251 -- for the nested command
+    return replace(inputs, fail_on_unplanned=False)
+
+
+def _withheld_variables(inputs: ActionInputs, process: Surroundings) -> list[str]:
+    """Return the variables that GitHub does not give to this job, or `*` for a fork's or Dependabot's pull request.
+
+    Only a job that has passed a GitHub environment's protection rules receives its secrets and variables.
+    """
+    environ = process.environ
+    request = event_pull_request(environ)
+    if request is not None and (request.is_fork or is_dependabot_run(environ)):
+        return ["*"]
+    passed_by_workflow = environ.get("NYL_ACTION_PASSED", "").split()
+    unset = {name for name in passed_by_workflow if not environ.get(name)}
+    if not unset:
+        return []
+    settings = github_settings(process)
+    # `unset` includes the variables of other environments, so keep those that nyl.toml lists for this step's.
+    # For the name "", `settings.passed` returns the variables that all environments share.
+    environments = inputs.environments or [""]
+    expected = {name for environment in environments for name in settings.passed(environment)}
+    return sorted(unset & expected)
+
+
+def _approve_plan_file(inputs: ActionInputs, process: Surroundings) -> ActionInputs:
+    approvals = plan_approvals(inputs)  # such as `dev/db=sha256:...`
+    units = [approval.partition("=")[0] for approval in approvals]
+    already_listed = process.environ.get(COPIED_DIGESTS, "")
+    os.environ[COPIED_DIGESTS] = " ".join([already_listed, *units])  # noqa: TID251 -- for the nested command
+    return replace(inputs, approve=inputs.approve + approvals)
+
+
+def github_settings(process: Surroundings) -> GitHubSettings:
+    """Return the [github] section of nyl.toml, or its defaults if the project cannot be opened."""
+    with suppress(NylError):  # the nested command reports it
+        return open_workspace(process).config.github
+    return GitHubSettings()
+
+
+def event_pull_request(environ: Mapping[str, str]) -> PullRequest | None:
+    with suppress(NylError):  # the nested command reports it
+        context = ActionsContext.from_environ(environ)
+        return context.pull_request if context else None
+    return None
