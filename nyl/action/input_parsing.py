@@ -1,10 +1,7 @@
 """Parse the Action's inputs, and reject invalid values and combinations.
 
-The input `plan-file` arrives in the variable NYL_ACTION_PLAN_FILE, so that no value is interpolated into a script.
-`action_inputs` reads each value with a `_Reader`, calls the `_check_*` functions, and raises all problems together.
-
-The input `command`, such as `plan`, is stored as `operation`. The input `operation`, such as `hold`, is stored as
-`operation_name`. A person chooses it, with a `unit` and other fields, in the form of the `nyl-operate` workflow.
+`action.yml` passes each input in a variable, such as NYL_ACTION_PLAN_FILE for `plan-file`, so that no value is
+interpolated into a script. All problems are reported together.
 """
 
 from collections.abc import Callable, Mapping
@@ -14,7 +11,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
-from nyl.action.inputs import OPERATING, ActionInputs, Command, CommentMode, CompareValues, OnPause
+from nyl.action.inputs import OPERATION_COMMANDS, ActionInputs, Command, CommentMode, CompareValues, OnPause
 from nyl.core.clock import parse_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
@@ -24,6 +21,7 @@ PREFIX = "NYL_ACTION_"
 _Value = TypeVar("_Value")
 _Default = TypeVar("_Default")
 _SELECTION_OPTIONS = ("--unit", "--environment", "--selector", "--group", "-e", "-l", "-g")
+_COMMANDS_WITH_REASON = (Command.RECONCILE, Command.TEARDOWN, Command.ATTEST, Command.PROMOTE, Command.OPERATE)
 
 
 def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
@@ -70,8 +68,8 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         require_stages_for=reader.text("require-stages-for"),
         plan_stages=reader.value("plan-stages", _parse_stages, None, "the `stages` output of a validate step"),
         run_stages=reader.value("run-stages", _parse_stages, (), "the `stages` output of a validate step"),
-        operation_name=reader.text("operation-name"),
-        # Not trimmed: workflows generated up to 0.5.0 also paste it into `args`, so the check must see the same text.
+        operation_name=reader.text("operation-name"),  # `action.yml` passes the input `operation` under this name
+        # Not trimmed: workflows up to 0.5.0 also paste it into `args`, so `forms.check_form` must check the same text.
         unit=reader.verbatim("unit"),
         id=reader.text("id"),
         from_environment=reader.text("from-environment"),
@@ -85,7 +83,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
 
 
 class _Reader(Struct, frozen=True):
-    """Reads inputs, such as `plan-file` from NYL_ACTION_PLAN_FILE. An invalid value is added to `problems`."""
+    """Reads inputs by name. An invalid value is added to `problems`, and the default is returned instead."""
 
     environ: Mapping[str, str]
     problems: Problems
@@ -117,15 +115,6 @@ class _Reader(Struct, frozen=True):
             return default
 
 
-_COMMANDS_WITH_REASON = (
-    Command.RECONCILE,
-    Command.TEARDOWN,
-    Command.ATTEST,
-    Command.PROMOTE,
-    Command.OPERATE,
-)
-
-
 def _parse_stages(text: str) -> tuple[tuple[str, ...], ...]:
     """Parse a list of stages, such as `[["staging"], ["prod"]]`."""
     try:
@@ -141,8 +130,8 @@ def _choices(choices: type[StrEnum]) -> str:
 def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     """Reject the inputs of other commands instead of silently ignoring them."""
     command = inputs.command
-    # The commands that take the form's fields: `operate`, `check-operation`, and the `plan` of an operation.
-    form_commands = (*OPERATING, Command.PLAN) if inputs.operation_name else OPERATING
+    # `plan` supports an operation's inputs only if it plans one, as with `operation: teardown` and `unit: db`.
+    operation_commands = (*OPERATION_COMMANDS, Command.PLAN) if inputs.operation_name else OPERATION_COMMANDS
     on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
     # Each row has an input, a value that is truthy if the input is set, and the commands that support it.
     for name, value, *supported in (
@@ -172,16 +161,17 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
         ("wait-if-newest", inputs.wait_if_newest, Command.WAIT),
         ("issue", inputs.issue, Command.VERIFY),
         ("path", inputs.path, Command.PROMOTE),
-        ("revision", inputs.revision, Command.ATTEST, Command.PROMOTE, *form_commands),
+        ("revision", inputs.revision, Command.ATTEST, Command.PROMOTE, *operation_commands),
         ("reason", inputs.reason, *_COMMANDS_WITH_REASON),
-        ("operation", inputs.operation_name, *form_commands),
-        ("unit", inputs.unit, *form_commands),
-        ("id", inputs.id, *form_commands),
-        ("from-environment", inputs.from_environment, *form_commands),
-        ("on-pause", on_pause, Command.RECONCILE, Command.WAIT, *form_commands),
+        ("operation", inputs.operation_name, *operation_commands),
+        ("unit", inputs.unit, *operation_commands),
+        ("id", inputs.id, *operation_commands),
+        ("from-environment", inputs.from_environment, *operation_commands),
+        ("on-pause", on_pause, Command.RECONCILE, Command.WAIT, *operation_commands),
     ):
         if value and command not in supported:
-            problems.add(_misplaced(name, command, " and ".join(supported)))
+            message = f"The input {name} is not supported by the command {command.value}."
+            problems.add(_invalid(message, f"remove the input; it applies only to {' and '.join(supported)}"))
 
 
 def _check_combinations(inputs: ActionInputs, problems: Problems) -> None:
@@ -198,14 +188,31 @@ def _check_combinations(inputs: ActionInputs, problems: Problems) -> None:
         _check_preview(inputs, problems)
 
 
+def _check_plan_file(inputs: ActionInputs, problems: Problems) -> None:
+    if inputs.plan_file:
+        return
+    fix = "set `plan-file` to a plan step's report"
+    if inputs.approve_plan:
+        problems.add(_invalid("The input approve-plan requires plan-file.", fix))
+    if inputs.on_pause is OnPause.RESUME:
+        problems.add(_invalid("The input `on-pause: resume` requires plan-file.", fix))
+
+
 def _check_required(inputs: ActionInputs, problems: Problems) -> None:
     command = inputs.command
     if command is Command.WAIT and not inputs.wait_for_runs:
         problems.add(_invalid("The command wait requires wait-for-runs.", "set `wait-for-runs: 30m`"))
-    ignores_reviews = command is Command.RECONCILE and not inputs.require_review
-    if ignores_reviews and inputs.compare_values is CompareValues.IF_REVIEWED:
+    compares_if_reviewed = inputs.compare_values is CompareValues.IF_REVIEWED
+    if command is Command.RECONCILE and compares_if_reviewed and not inputs.require_review:
         message = "The input `compare-values: if-reviewed` requires require-review."
         problems.add(_invalid(message, "set `require-review: true`, or remove `compare-values`"))
+
+
+def _check_plan_stages(inputs: ActionInputs, problems: Problems) -> None:
+    others = (inputs.selectors, inputs.groups, inputs.arguments, inputs.wait_for_runs, inputs.skip_superseded)
+    if inputs.plan_stages and any(others):
+        fix = "remove `selector`, `group`, `args`, `wait-for-runs` and `skip-superseded`"
+        problems.add(_invalid("The input plan-stages plans whole environments and does not wait.", fix))
 
 
 def _check_selection(inputs: ActionInputs, problems: Problems) -> None:
@@ -215,12 +222,8 @@ def _check_selection(inputs: ActionInputs, problems: Problems) -> None:
         fix = "remove `environment`, `selector`, `group` and `args`"
         problems.add(_invalid("The command select-pipelines considers the whole project.", fix))
     if command is Command.PROMOTE and (not inputs.path or inputs.environments or has_selector_or_group):
-        problems.add(
-            _invalid(
-                "The command promote takes a path, which determines the environments.",
-                "set the `path` input to a PromotionPath's name, and remove `environment`, `selector` and `group`",
-            )
-        )
+        fix = "set the `path` input to a PromotionPath's name, and remove `environment`, `selector` and `group`"
+        problems.add(_invalid("The command promote takes a path, which determines the environments.", fix))
 
 
 def _check_single_environment(inputs: ActionInputs, problems: Problems) -> None:
@@ -249,16 +252,6 @@ def _check_issue(inputs: ActionInputs, problems: Problems) -> None:
         problems.add(_invalid(message, "remove that option from `args`, or remove `issue`"))
 
 
-def _check_plan_file(inputs: ActionInputs, problems: Problems) -> None:
-    if inputs.plan_file:
-        return
-    fix = "set `plan-file` to a plan step's report"
-    if inputs.approve_plan:
-        problems.add(_invalid("The input approve-plan requires plan-file.", fix))
-    if inputs.on_pause is OnPause.RESUME:
-        problems.add(_invalid("The input `on-pause: resume` requires plan-file.", fix))
-
-
 def _check_preview(inputs: ActionInputs, problems: Problems) -> None:
     if inputs.environments or inputs.selectors or inputs.groups:
         fix = "remove `environment`, `selector` and `group`"
@@ -266,20 +259,6 @@ def _check_preview(inputs: ActionInputs, problems: Problems) -> None:
     if inputs.cache_providers:
         message = "The command preview runs unreviewed code, so it cannot use cache-providers."
         problems.add(_invalid(message, "remove the input"))
-
-
-def _check_plan_stages(inputs: ActionInputs, problems: Problems) -> None:
-    others = (inputs.selectors, inputs.groups, inputs.arguments, inputs.wait_for_runs, inputs.skip_superseded)
-    if inputs.plan_stages and any(others):
-        fix = "remove `selector`, `group`, `args`, `wait-for-runs` and `skip-superseded`"
-        problems.add(_invalid("The input plan-stages plans whole environments and does not wait.", fix))
-
-
-def _misplaced(name: str, command: Command, supported: str) -> NylError:
-    return _invalid(
-        f"The input {name} is not supported by the command {command.value}.",
-        f"remove the input; it applies only to {supported}",
-    )
 
 
 def _invalid(message: str, fix: str) -> NylError:

@@ -1,14 +1,13 @@
-"""Define a step's inputs, and the key of its comment. `input_parsing.py` reads and checks their values.
+"""Define the inputs of a step of nyl's GitHub Action. `input_parsing.py` reads and checks their values.
 
-The inputs `command` and `operation` of nyl's GitHub Action are stored in `ActionInputs` like this:
-
-    command: plan      command=Command.PLAN
-    operation: hold    operation_name="hold", as chosen in the form that starts the `nyl-operate` workflow
+Every step has a *command*, such as `plan`. Some also have an *operation*, such as `hold` or `rollback`, which a person
+has chosen in the form that starts the `nyl-operate` workflow.
 """
 
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum
+from typing import NamedTuple
 
 from nyl.action.github_run import DEPLOY_OPERATION
 
@@ -58,13 +57,19 @@ class OnPause(StrEnum):
     RESUME = "resume"
 
 
+class CommentObjection(NamedTuple):
+    """The reason why a merged pull request's plan comment does not count as a review of a unit."""
+
+    unit: str
+    pull_request: int
+    reason: str
+
+
 @dataclass(frozen=True)
 class ActionInputs:
-    """A step's parsed inputs. `action.yml` describes them, and the commands to which each one applies.
+    """A step's parsed inputs, such as `plan_file` for the input `plan-file`. `action.yml` describes each one."""
 
-    Most fields have their input's name, such as `plan_file` for `plan-file`. `action_inputs` shows the exceptions.
-    """
-
+    # The order of these fields, up to `reason`, is fixed, because earlier releases accept them by position.
     command: Command
     environments: tuple[str, ...] = ()
     selectors: tuple[str, ...] = ()
@@ -92,42 +97,52 @@ class ActionInputs:
     """The PromotionPath for `promote`."""
     revision: str = ""
     reason: str = ""
-    require_review: bool = False
-    approve_workflow: str = ""
-    skip_superseded: bool = False
-    wait_for_runs: timedelta | None = None
-    cache_providers: bool = False
-    issue: bool = False
-    """Whether `verify` keeps its findings in a GitHub issue."""
+
+    # For `validate` and `select-pipelines`, which choose the environments that a workflow run deploys.
     release_branches: tuple[str, ...] = ()
     skip_environments: tuple[str, ...] = ()
     require_environment: str = ""
+    pipelines: tuple[str, ...] = ()
+    """The entries of `github.pipelines` in nyl.toml to deploy. Each is a group of environments, such as one team's."""
+
+    # For `wait`, `plan` and `reconcile`, which deploy those environments.
+    run_stages: tuple[tuple[str, ...], ...] = ()
+    """The stages that this workflow run deploys, such as `[["staging"], ["prod"]]`."""
+    plan_stages: tuple[tuple[str, ...], ...] | None = None
+    """The stages that one `plan` step plans in advance, before the first stage starts."""
     require_stages_for: str = ""
     """A unit, or `*`. If it has changed, `wait` fails unless the earlier stages have deployed this commit."""
-    plan_stages: tuple[tuple[str, ...], ...] | None = None
-    """The environments, by stage, that one `plan` step plans before the first stage starts."""
-    is_reviewed: bool = False
-    """Not an input. It is set later, if `require-review` finds that a reviewer approved the run."""
-    objections: tuple[tuple[str, int, str], ...] = ()
-    """Not an input. Rows of (unit, pull request, why `require-review` does not accept its plan comment as a review)."""
-    subcommand: tuple[str, ...] = ()
-    """Not an input. The command `preview` sets it later, to the subcommand and arguments that it chose."""
+    wait_for_runs: timedelta | None = None
+    wait_if_newest: timedelta | None = None
+    """A longer `wait_for_runs`, which applies while the run's commit is the newest on its branch."""
+    skip_superseded: bool = False
+    plan_only: bool = False
+    require_review: bool = False
+    compare_values: CompareValues = CompareValues.ALWAYS
+    on_pause: OnPause = OnPause.WARN
+    approve_workflow: str = ""
+    """The workflow that reports link to for approvals, such as `nyl-approve.yml`."""
+    omitted_pipelines: str = ""
+
+    # For an operation.
     operation_name: str = ""
-    """The input `operation`, such as `hold`. It arrives in NYL_ACTION_OPERATION_NAME."""
     unit: str = ""
     id: str = ""
     """The lock ID, run ID or digests that the operation needs."""
-    on_pause: OnPause = OnPause.WARN
-    preview_label: str = ""
-    plan_only: bool = False
-    wait_if_newest: timedelta | None = None
-    """A longer `wait_for_runs`, which applies while the run's commit is the newest on its branch."""
-    run_stages: tuple[tuple[str, ...], ...] = ()
-    """The environments, by stage, that this workflow run deploys."""
-    pipelines: tuple[str, ...] = ()
-    omitted_pipelines: str = ""
     from_environment: str = ""
-    compare_values: CompareValues = CompareValues.ALWAYS
+
+    # For other purposes.
+    cache_providers: bool = False
+    preview_label: str = ""
+    issue: bool = False
+    """Whether `verify` keeps its findings in a GitHub issue."""
+
+    # These are not inputs. The step sets them before it runs its command.
+    is_reviewed: bool = False
+    """Whether `require-review` has found that a reviewer approved the run."""
+    objections: tuple[CommentObjection, ...] = ()
+    subcommand: tuple[str, ...] = ()
+    """The subcommand of `nyl preview` to run, with its arguments."""
 
     @property
     def is_deploy(self) -> bool:
@@ -140,14 +155,7 @@ class ActionInputs:
         return self.operation_name == "rollback"
 
 
-WRITING = (
-    Command.RECONCILE,
-    Command.TEARDOWN,
-    Command.VERIFY,
-    Command.ATTEST,
-    Command.PROMOTE,
-    Command.PREVIEW,
-)
+WRITING = (Command.RECONCILE, Command.TEARDOWN, Command.VERIFY, Command.ATTEST, Command.PROMOTE, Command.PREVIEW)
 """Commands that may commit and therefore need an author."""
-OPERATING = (Command.OPERATE, Command.CHECK_OPERATION)
-"""Commands whose inputs are the fields of the `nyl-operate` form."""
+OPERATION_COMMANDS = (Command.OPERATE, Command.CHECK_OPERATION)
+"""Commands that run or check an operation."""

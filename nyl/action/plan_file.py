@@ -31,10 +31,10 @@ class PlannedPause(Struct, frozen=True):
 
 
 class PlannedSection(Struct, frozen=True):
-    """The deployment and the pause that an environment had when the plan file was made."""
+    """One environment's entry in the plan file. The reconcile can stop if the commit or pause has changed since."""
 
-    replaces: str | None = None
-    """The commit that was deployed when the plan was made. Set only if that deployment or the plan used --source."""
+    deployed_commit: str | None = msgspec.field(default=None, name="replaces")
+    """The commit that was deployed at plan time. Only a plan that deploys or replaces a --source commit records it."""
     pause: PlannedPause | None = None
 
 

@@ -91,21 +91,22 @@ def _github_details(workflows: "PlacedWorkflows") -> dict[str, object]:
 def _workflow_lines(workflows: "PlacedWorkflows") -> Iterator[str]:
     from nyl.action.setup.workflows import tool_notes
 
+    skipped = workflows.left
     yield from _listed("Wrote workflows for GitHub Actions:", workflows.written)
-    yield from _listed("Skipped existing workflows:", workflows.left)
-    if workflows.written or workflows.left:
+    yield from _listed("Skipped existing workflows:", skipped)
+    if workflows.written or skipped:
         yield _triggers(workflows)
     yield from tool_notes(workflows.tools)
 
-    if workflows.order:
+    if workflows.order_notes:
         yield ""
     if workflows.wrote_stages:
         yield _STAGES_NOTE
-    yield from workflows.order  # sentences about the order of deployment
-    if workflows.production:
-        yield _manual_release_note(workflows.production)
-    if workflows.unawaited:
-        yield _unawaited_workflows_note(workflows.unawaited)
+    yield from workflows.order_notes
+    if workflows.production_environments:
+        yield _manual_release_note(workflows.production_environments)
+    if workflows.unawaited_push_workflows:
+        yield _unawaited_workflows_note(workflows.unawaited_push_workflows)
 
     if workflows.written:
         if workflows.plans_together:

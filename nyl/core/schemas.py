@@ -33,10 +33,10 @@ class SchemaProblem:
 
     pointer: str
     reason: str
-    correction: Callable[[], str] = field(default=str, compare=False, repr=False)
-    """Computes `fix` on demand, because callers discard some problems without showing them. The default returns "".
+    correction: Callable[[], str] = field(default=lambda: "", compare=False, repr=False)
+    """Computes `fix` on demand, because callers discard some problems without showing them.
 
-    For example, a valid reference to another unit's output can have the wrong type until it is resolved.
+    For example, they discard the type error of a reference to another unit's output, which is not resolved yet.
     """
     is_unknown_field: bool = field(default=False, compare=False)
     """Whether the schema does not allow the field at `pointer`."""
@@ -46,13 +46,13 @@ class SchemaProblem:
     """Whether the mapping at `pointer` lacks a field that `required` or `dependentRequired` lists."""
     required_field: str | None = field(default=None, compare=False)
     """The missing field's name. It is set only for `required`."""
-    has_intended_field: Callable[[], bool] = field(default=bool, compare=False, repr=False)
-    """Computes whether an unknown field can be renamed to a valid one, or moved under one. The default is False."""
+    finds_intended_field: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
+    """Computes whether an unknown field can be renamed to a valid one, or moved under one."""
 
     @property
     def suggests_removal(self) -> bool:
         """Whether the field is unknown, and `fix` can only suggest removing it."""
-        return self.is_unknown_field and not self._has_no_break_space and not self.has_intended_field()
+        return self.is_unknown_field and not self._has_no_break_space and not self.finds_intended_field()
 
     @property
     def _has_no_break_space(self) -> bool:
@@ -150,7 +150,7 @@ def _problems_from(error: Any, make_corrector: Callable[[], "Corrector"]) -> Ite
             lambda: make_corrector().unknown_field(name, value, schema),
             is_unknown_field=True,
             hint=hint,
-            has_intended_field=lambda: make_corrector().intended_field(name, value, schema) is not None,
+            finds_intended_field=lambda: make_corrector().intended_field(name, value, schema) is not None,
         )
 
     def missing_field_problem(name: str, reason: str) -> SchemaProblem:
@@ -162,7 +162,7 @@ def _problems_from(error: Any, make_corrector: Callable[[], "Corrector"]) -> Ite
             required_field=name if error.validator == "required" else None,
         )
 
-    # For an invalid key, the schema path ends like `propertyNames/pattern`, or has one more keyword in between.
+    # For an invalid key, the schema path ends like `propertyNames/pattern` or `propertyNames/then/pattern`.
     enclosing_keywords = list(error.absolute_schema_path)[-3:-1]
     is_invalid_key = "propertyNames" in enclosing_keywords and isinstance(value, str)
     if is_invalid_key:

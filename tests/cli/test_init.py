@@ -212,7 +212,7 @@ def test_the_next_steps_of_an_empty_project_commit_and_deploy_it(world: World, o
 
 
 def test_a_terminal_wraps_sentences_and_comments_but_no_command() -> None:
-    workflows = PlacedWorkflows("main", tuple(PATHS), (), plans_together=True, unawaited=("ci.yml",))
+    workflows = PlacedWorkflows("main", tuple(PATHS), (), plans_together=True, unawaited_push_workflows=("ci.yml",))
     with formatting_for(Mock(closed=False), {"COLUMNS": "45"}):
         lines = init_text(Path(), Initialized(Path("shop"), (), False), None, workflows, None).splitlines()
     assert [line for line in lines if len(line) > 45] == ["  git add . :/.github && git commit -m 'Add nyl workflows'"]

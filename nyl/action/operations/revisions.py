@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 
 from nyl.action.github_run import open_workspace
 from nyl.action.stages.stage_checks import not_reached_error
-from nyl.action.stages.stage_facts import checked_branch, earlier_environments
+from nyl.action.stages.stage_facts import earlier_environments, require_deploying_branch
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
@@ -28,7 +28,7 @@ def checked_commit(name: str, revision: str, process: Surroundings) -> str:
     """Resolve a revision, and raise NylError if it is unprotected, or would overtake a stage or a promotion."""
     workspace = open_workspace(process)
     environment = environment_named(workspace, name)
-    branch = checked_branch(workspace, name, process)
+    branch = require_deploying_branch(workspace, name, process)
     remote = SourceRemote(workspace)
     commit = remote.revision(revision)
     # The job can write every environment's state, so the setting that is meant for workstations does not count.

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from nyl.action.inputs import ActionInputs, Command
 
 _KEPT_KEY_LENGTH = 120
-"""How much of a long comment key is kept, before a hash. The result stays below the limit, `LONGEST_KEY`."""
+"""How much of a long comment key is kept, before a hash. The result stays below a key's maximum length."""
 
 
 def comment_key(inputs: ActionInputs) -> str:
@@ -18,7 +18,7 @@ def comment_key(inputs: ActionInputs) -> str:
 
 
 def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
-    """Return the key of a step's comment. A later comment with the same key replaces it.
+    """Return the key of a step's comment.
 
     The key of a deployment's result includes the run and the attempt, so that no later run replaces that comment.
     """
@@ -30,10 +30,8 @@ def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
 
 
 def _shortened(key: str) -> str:
-    return key if len(key) <= _KEPT_KEY_LENGTH else f"{key[:_KEPT_KEY_LENGTH]}#{_digest(key)}"
-
-
-def _digest(text: str) -> str:
+    if len(key) <= _KEPT_KEY_LENGTH:
+        return key
     import hashlib
 
-    return hashlib.sha256(text.encode()).hexdigest()[:16]
+    return f"{key[:_KEPT_KEY_LENGTH]}#{hashlib.sha256(key.encode()).hexdigest()[:16]}"

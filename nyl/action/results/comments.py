@@ -132,7 +132,7 @@ def with_objections(inputs: ActionInputs, step: StepReport, document: Document) 
 
 
 def objections_alert(objections: Sequence[tuple[str, int, str]]) -> str:
-    """Return an alert with a sentence per pull request and reason, or ''. See `ActionInputs.objections`."""
+    """Return an alert with a sentence per pull request and reason, or ''. See `CommentObjection`."""
     units_by_reason: dict[tuple[int, str], list[str]] = {}
     for unit, number, why in objections:
         units_by_reason.setdefault((number, why), []).append(code(unit))

@@ -123,10 +123,10 @@ def _plans_deployment(inputs: ActionInputs, environ: Mapping[str, str]) -> bool:
 def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
     """Add `merge_environments` and `stages` to the report of `validate`. Prints a notice about skipped environments."""
     from nyl.action.plans.rotations import promotion_targets, rotated_environments
-    from nyl.action.stages.stage_facts import merge_environments, project_stages
+    from nyl.action.stages.stage_facts import deployed_on_merge, project_stages
     from nyl.action.stages.stage_rules import staged_environments
 
-    environments = merge_environments(step.report.environments, process, inputs.release_branches)
+    environments = deployed_on_merge(step.report.environments, process, inputs.release_branches)
     staged = staged_environments(environments or (), inputs.skip_environments, inputs.require_environment)
     if inputs.skip_environments:
         text = f"Skipping {enumerated(inputs.skip_environments)}."
@@ -147,7 +147,7 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
 
     A step that has deployed nothing then posts no comment, unless it must warn about other teams' environments.
     """
-    from nyl.action.stages.newer_commits import moved_branch_reason, superseded_reason
+    from nyl.action.stages.newer_commits import moved_branch_reason_if_readable, superseded_reason
     from nyl.action.stages.stage_facts import other_later_pipelines
 
     reason = superseded_reason(inputs.command, step.exit, step.report.diagnostics, process)
@@ -155,7 +155,7 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
     # reconcile that was not started because of the commit, and so reports no environments.
     has_deployed_nothing = inputs.command is Command.PLAN or not step.report.environments
     if reason is None and has_deployed_nothing:
-        reason = moved_branch_reason(inputs, process)
+        reason = moved_branch_reason_if_readable(inputs, process)
     if reason is None:
         return step
 

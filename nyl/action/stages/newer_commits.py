@@ -6,7 +6,8 @@ Suppose that commit B is merged while the job for commit A is still running. A j
 | --- | --- | --- |
 | `wait_for_runs` | A's reconcile holds the lease | B's job waits before it plans |
 | `check_branch` | The default branch gave the environment another source | The job fails |
-| `read_moved_branch_reason` | `source.revision` now selects B, or B changed it | A's job skips its reconcile |
+| `moved_branch_reason` | The environment follows the branch, whose tip is now B | A's job skips its reconcile |
+| `moved_branch_reason` | B has changed the environment's `source` | A's job skips its reconcile |
 | `superseded_reason` | A's command stopped with NYL-SOURCE-SUPERSEDED | A's job leaves the deployment to B's |
 
 An environment *follows* a branch if its `source.revision` names that branch. It then deploys the branch's tip.
@@ -41,20 +42,19 @@ _LONGEST_POLL_SECONDS = 15.0
 
 
 def wait_for_runs(
-    environment: str, limit: timedelta, process: Surroundings, *, if_newest: timedelta | None = None
+    environment: str, limit: timedelta, process: Surroundings, *, limit_if_newest: timedelta | None = None
 ) -> bool:
     """Wait until no run holds the environment's lease. Return False if the environment is new and has no state.
 
     Suppose that B reverts A. A's run records its results only when it ends. A plan of B before then finds nothing to
     do, so A would stay deployed. If A's run starts only after this wait, it finds B on the branch and stops.
 
-    Raises state errors, and NYL-LEASE-HELD after `limit`. While the job's commit is the newest on its branch, the
-    longer limit `if_newest` applies instead, because this job also deploys the older commits.
+    Raises state errors, and NYL-LEASE-HELD after `limit`. The job of the branch's newest commit waits longer, until
+    `limit_if_newest`, because it also deploys the older commits.
     """
     store = state_of(open_workspace(process), environment)
     clock = process.clock
     started = clock.now()
-    longest_wait = if_newest or limit
     poll_seconds = _FIRST_POLL_SECONDS
     announced_run = ""
     while True:
@@ -71,8 +71,9 @@ def wait_for_runs(
         waited = clock.now() - started
         if waited >= limit:
             # The branch is read each time, because a newer commit can arrive during the longer wait.
-            has_newer_commit = if_newest is not None and _is_known_to_have_other_tip(process)
-            if has_newer_commit or waited >= longest_wait:
+            has_newer_commit = limit_if_newest is not None and _is_known_to_have_other_tip(process)
+            may_wait_longer = limit_if_newest is not None and not has_newer_commit and waited < limit_if_newest
+            if not may_wait_longer:
                 message = (
                     f"{environment} is busy: {run} is still in progress after a wait of {format_duration(waited)}."
                 )
@@ -122,14 +123,7 @@ def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
 
 
 def moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str | None:
-    """Like `read_moved_branch_reason`, but return None if the branch cannot be read. For steps that deploy nothing."""
-    with suppress(NylError):
-        return read_moved_branch_reason(inputs, process)
-    return None
-
-
-def read_moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str | None:
-    """Return why a newer commit on the job's branch stops it from deploying an environment with `source.revision`.
+    """Return why the job must not deploy an environment that sets `source.revision`, now that its branch has moved.
 
     Raises NylError if the project or the branch cannot be read.
     """
@@ -137,26 +131,33 @@ def read_moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str
     if context is None:
         return None
     branch = context.ref.removeprefix(_BRANCH_PREFIX)
-    # Following environments would run from the branch's new tip, which has not passed this run's earlier stages.
+    # An environment that follows the branch would run from B, which has not passed the earlier stages of A's run.
     following = _environments_following_branch(inputs, context, process)
     if following and _has_other_tip(context, process):
         return f"{enumerated(following)} would run from the tip of {branch}."
-    # Suppose that this commit selects the tag `v2`, and the tip reverts that. The revert's workflow run finds `v1`
-    # deployed and starts no job, so it would not undo this job's deployment of `v2`.
+    # Suppose that A changes `source.revision` from the tag `v1` to `v2`, and B changes it back. B's plan is empty while
+    # `v1` is deployed, and an empty plan starts no reconcile. If A's job then deployed `v2`, that would stay deployed.
     if changed := _environments_with_new_source(inputs, context, process):
         return f"{branch} has changed `spec.source` of {enumerated(changed)}."
     return None
 
 
+def moved_branch_reason_if_readable(inputs: ActionInputs, process: Surroundings) -> str | None:
+    """Like `moved_branch_reason`, but return None if the branch cannot be read. For steps that deploy nothing."""
+    with suppress(NylError):
+        return moved_branch_reason(inputs, process)
+    return None
+
+
 def superseded_reason(
-    operation: Command, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
+    step_command: Command, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
 ) -> str | None:
     """Return why the step's command left its work to a newer commit, or None if it did not or also failed."""
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
     is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
-    # If the command left only some units to a newer commit, it exits as waiting. A reconcile has then done its part. A
-    # plan has not: unless its other units are applied, frequent merges could prevent every deployment.
-    may_be_superseded_in_part = exit is Exit.WAITING and operation is Command.RECONCILE and not errors
+    # A command that leaves only some units to a newer commit exits as waiting. A reconcile has deployed the others.
+    # A plan has not, and a reason would cancel its reconcile. Frequent merges could then prevent every deployment.
+    may_be_superseded_in_part = exit is Exit.WAITING and step_command is Command.RECONCILE and not errors
     if is_superseded:
         causes = errors
     elif may_be_superseded_in_part:
@@ -200,7 +201,7 @@ def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext,
 
 
 def _deploys_without_remote(workspace: Workspace, environment: Environment) -> bool:
-    """Return whether a reconcile needs the project's remote for neither its commit, `protectedRefs` nor its state."""
+    """Return whether the source is a local commit, may be unprotected, and the state is in another repository."""
     revision = environment.source.revision
     is_local_commit_id = revision is not None and workspace.objects.resolve(revision) == revision
     return is_local_commit_id and environment.allow_unprotected_source and environment.state.repository is not None

@@ -1,7 +1,5 @@
 """Run a step of the Action that has a command, such as `command: plan` with `environment: dev`.
 
-`run_command_step` does the following. `inputs.command` is the command, here `Command.PLAN`.
-
 1. Wait for the environment's other runs, if the inputs request that.
 2. Check that the step may start, and complete its inputs, for example with approvals.
 3. Run `nyl plan --environment=dev` in this process. This *nested command* writes its report to temporary files.
@@ -34,7 +32,7 @@ from nyl.github.actions import workflow_command
 def run_command_step(inputs: ActionInputs, directory: Path, process: Surroundings) -> Exit:
     """Run the step's command, with its report files in `directory`, and return the step's exit code."""
     try:
-        may_have_state = _wait_for_other_runs(inputs, process)
+        is_new_environment = _wait_and_detect_new_environment(inputs, process)
     except NylError as error:
         # `publish_failed_wait` comments that the change was not deployed. A pull request's plan deploys nothing anyway,
         # and that comment would replace the one with the previous plan.
@@ -49,23 +47,23 @@ def run_command_step(inputs: ActionInputs, directory: Path, process: Surrounding
     if inputs.command is Command.WAIT:
         return Exit.OK
     files = ReportFiles.within(directory)
-    exit_code = _run_and_publish(inputs, files, process, may_have_state=may_have_state)
+    exit_code = _run_and_publish(inputs, files, process, is_new_environment=is_new_environment)
     return final_exit_code(inputs, files, exit_code)
 
 
-def _wait_for_other_runs(inputs: ActionInputs, process: Surroundings) -> bool:
-    """Wait until the lease is free, and return whether the environment may have a state.
-
-    Waiting reads the state, so it also detects a new environment. Without a wait, the result is always True.
-    """
+def _wait_and_detect_new_environment(inputs: ActionInputs, process: Surroundings) -> bool:
+    """Wait until the lease is free, if `wait-for-runs` is set. Return whether the wait found a new environment."""
     if not inputs.wait_for_runs:
-        return True
+        return False
     from nyl.action.stages.newer_commits import wait_for_runs
 
-    return wait_for_runs(inputs.environments[0], inputs.wait_for_runs, process, if_newest=inputs.wait_if_newest)
+    environment = inputs.environments[0]
+    return not wait_for_runs(environment, inputs.wait_for_runs, process, limit_if_newest=inputs.wait_if_newest)
 
 
-def _run_and_publish(inputs: ActionInputs, files: ReportFiles, process: Surroundings, *, may_have_state: bool) -> Exit:
+def _run_and_publish(
+    inputs: ActionInputs, files: ReportFiles, process: Surroundings, *, is_new_environment: bool
+) -> Exit:
     if inputs.command is Command.PREVIEW:
         from nyl.cli.action.previews import run_preview
 
@@ -79,49 +77,37 @@ def _run_and_publish(inputs: ActionInputs, files: ReportFiles, process: Surround
         exit_code = emit(report, Form.TEXT, files.targets, environ=process.environ)
         return publish(inputs, files, exit_code, process)
     if yields_to_newer_commit:
-        # Skip the reconcile. `publish` finds the newer commit too, and ends the step with a notice instead of an error.
+        # The reconcile did not run, which counts as an error. `publish` looks for a newer commit after any such step,
+        # and replaces the error with a notice.
         return publish(inputs, files, Exit.ERROR, process)
-    if not may_have_state:
-        skipped_exit_code = _skip_new_environment(inputs, files, process)
-        if skipped_exit_code is not None:
-            return publish(inputs, files, skipped_exit_code, process)
+    # The workflow that deploys merges sets `skip-superseded`. If a merge adds an environment, which has no state yet,
+    # that workflow publishes an empty plan instead of failing, so that the later stages can start.
+    if is_new_environment and inputs.skip_superseded:
+        from nyl.action.plans.skipped_plans import skipped_plan
+
+        if (empty_plan := skipped_plan(inputs.environments[0], process)) is not None:
+            exit_code = emit(empty_plan, Form.TEXT, files.targets, environ=process.environ)
+            return publish(inputs, files, exit_code, process)
     return publish(inputs, files, run_with_reports(inputs, files, process), process)
 
 
 def _must_yield_to_newer_commit(inputs: ActionInputs, process: Surroundings) -> bool:
     """Return whether a reconcile must not start, because the job's branch has a newer commit.
 
-    A plan always starts. `publish` checks it afterwards, when the planned commit can no longer change.
-
-    Raises NYL-REMOTE-UNAVAILABLE if the branch cannot be read. The reconcile does not repeat this check, so it could
-    otherwise deploy a tag that a newer commit has withdrawn.
+    Raises NYL-REMOTE-UNAVAILABLE if the branch cannot be read, because deploying anyway is unsafe: this commit may set
+    `source.revision` to the tag `v2`, which a newer commit has reverted.
     """
+    # A plan changes nothing, so it always starts. `publish` looks for a newer commit afterwards.
     if not (inputs.skip_superseded and inputs.command is Command.RECONCILE):
         return False
-    from nyl.action.stages.newer_commits import read_moved_branch_reason
+    from nyl.action.stages.newer_commits import moved_branch_reason
 
     try:
-        return read_moved_branch_reason(inputs, process) is not None
+        return moved_branch_reason(inputs, process) is not None
     except NylError as error:
         if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
             raise
         return False  # An invalid newer commit supersedes nothing, and the reconcile reports an invalid project.
-
-
-def _skip_new_environment(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit | None:
-    """Write an empty plan if the push that started this deployment adds the environment. Otherwise, return None.
-
-    The new environment has no state yet. Skipping it allows the later stages to start. Only a step with the input
-    `skip-superseded` is skipped.
-    """
-    from nyl.action.plans.skipped_plans import skipped_plan
-
-    if not inputs.skip_superseded:
-        return None
-    report = skipped_plan(inputs.environments[0], process)
-    if report is None:
-        return None
-    return emit(report, Form.TEXT, files.targets, environ=process.environ)
 
 
 def run_with_reports(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:

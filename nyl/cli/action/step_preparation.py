@@ -1,4 +1,16 @@
-"""Check that a step may start, and complete its inputs."""
+"""Check that a step of the Action may start, and complete its inputs.
+
+| Input | Effect |
+| --- | --- |
+| `require-stages-for: db` | Fails if `db` has changed, and an earlier stage has not deployed this commit |
+| `skip-superseded` | Fails if the default branch no longer deploys the environment from the job's branch |
+| `skip-environments`, `require-environment` | Fails for an unknown name, or if another branch must deploy it |
+| `require-review` | Limits the reconcile's destructive changes to those that a person has reviewed |
+| `on-pause: stop` or `resume` | Stops the reconcile at a pause, unless a person has approved a plan that showed it |
+| `approve-plan` | Adds the plan file's digests to `inputs.approve` |
+
+The step then runs nyl in this process. That *nested command* reads further settings from `os.environ`.
+"""
 
 import os
 from collections.abc import Mapping
@@ -22,9 +34,7 @@ the unit's failed `approval` policies, but a copied digest does not."""
 
 def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundings) -> ActionInputs:
     """Check that the step may start, and return its inputs with the defaults, limits and approvals that they imply."""
-    narrows_stages = inputs.skip_environments or inputs.require_environment
-    if inputs.require_stages_for or inputs.skip_superseded or narrows_stages:
-        _check_stages(inputs, process)
+    _check_stages(inputs, process)
     if inputs.command is Command.VALIDATE and not (inputs.stages or inputs.arguments):
         inputs = replace(inputs, stages=github_settings(process).stages)
     if inputs.command in (Command.PLAN, Command.VERIFY):
@@ -38,7 +48,6 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
     if inputs.command is Command.RECONCILE and inputs.on_pause is not OnPause.WARN:
         from nyl.cli.action.pauses import with_pause_limit
 
-        # Makes the reconcile stop at a pause, unless a person has approved a plan that showed it.
         inputs = with_pause_limit(inputs, process)
     # Copy the plan file's digests to `inputs.approve` last. Otherwise, `with_review` would take them for digests that a
     # person has entered after reading the plan.
@@ -49,20 +58,21 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
 
 def _check_stages(inputs: ActionInputs, process: Surroundings) -> None:
     """Raise NYL-ACTION-INPUT if the step would deploy from the wrong branch or out of order."""
-    from nyl.action.stages import newer_commits, stage_facts
-
     if unit := inputs.require_stages_for:  # `*` means all units
+        from nyl.action.stages.stage_facts import check_earlier_stages
         from nyl.cli.action.pauses import reapplied_commit
 
         # A unit that runs again from a rollback's or a hotfix's commit deploys no new change, so it needs no check.
         if unit == "*" or reapplied_commit(inputs, unit, process) is None:
-            stage_facts.check_earlier_stages(inputs.environments[0], unit, process)
+            check_earlier_stages(inputs.environments[0], unit, process)
     if inputs.skip_superseded:
-        # For example, the branch `release` must not deploy `prod` once `main` has given `prod` another source.
-        newer_commits.check_branch(inputs, process)
+        from nyl.action.stages.newer_commits import check_branch
+
+        check_branch(inputs, process)
     if inputs.skip_environments or inputs.require_environment:
-        # These inputs leave environments out of `stages`, or require one there. Check their values.
-        stage_facts.check_route(inputs, process)
+        from nyl.action.stages.stage_facts import check_skipped_and_required
+
+        check_skipped_and_required(inputs, process)
 
 
 def _tolerate_withheld_variables(inputs: ActionInputs, process: Surroundings) -> ActionInputs:
@@ -111,6 +121,7 @@ def github_settings(process: Surroundings) -> GitHubSettings:
 
 
 def event_pull_request(environ: Mapping[str, str]) -> PullRequest | None:
+    """Return the pull request that started the workflow, if any."""
     with suppress(NylError):  # the nested command reports it
         context = ActionsContext.from_environ(environ)
         return context.pull_request if context else None

@@ -25,7 +25,7 @@ def local_report(report: Report) -> Report:
 
 
 def local_diagnostics(diagnostics: Sequence[Diagnostic]) -> tuple[Diagnostic, ...]:
-    """Apply `local_fix` to diagnostics."""
+    """Add --local to the commands in each diagnostic's fix."""
     return tuple(replace(diagnostic, fix=local_fix(diagnostic.fix)) for diagnostic in diagnostics)
 
 
@@ -42,11 +42,12 @@ def _local_environment_report(report: EnvironmentReport) -> EnvironmentReport:
     report = replace(report, diagnostics=local_diagnostics(report.diagnostics))
     if report.continuation is not None:  # the reconcile to run next
         report = replace(report, continuation=_local_command(report.continuation))
-    incident = report.incident  # a failed deployment, with the commands that `review` (plan) and run its `rollback`
+    incident = report.incident  # a failed deployment; `rollback` has the commands that undo it, and `review` their plan
     if incident is None:
         return report
     # Offer no rollback that needs `nyl promote`. It changes the remote state, which a local reconcile would not read.
     if any(step.name not in LOCAL_COMMANDS for step in incident.rollback):
+        # `retried` lists the units that the rollback would run again, so it is cleared too.
         return replace(report, incident=replace(incident, rollback=(), review=None, retried=()))
     rollback = tuple(map(_local_command, incident.rollback))
     review = incident.review and _local_command(incident.review)

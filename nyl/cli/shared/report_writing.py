@@ -1,8 +1,10 @@
-"""Render and write the files that `--report FORM:PATH` requests."""
+"""Render and write the files that `--report FORM:PATH` requests, such as `markdown:plan.md`. Each is a `Target`."""
 
 import os
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
+
+from msgspec import Struct
 
 from nyl.action.github_run import ACTION_COMMAND
 from nyl.cli.shared.local_commands import local_fix
@@ -14,6 +16,58 @@ from nyl.engine.model.results import PRUNE, Report
 from nyl.report.documents import json_chunks, report_document
 from nyl.report.findings import with_worded_messages
 from nyl.report.report_files import Target, TargetForm, section_file
+
+_PLAN_STAGES = "NYL_ACTION_PLAN_STAGES"
+"""Set if the Action plans several environments in advance. Each is reviewed and applied from its own report files."""
+
+
+class ReportFileWriter(Struct, frozen=True):
+    """Writes report files. It masks the `secrets`, and the `TF_VAR_*` values in `environ` except the public ones."""
+
+    environ: Mapping[str, str]
+    public_variables: Sequence[str]
+    secrets: Collection[str]
+
+    def write(self, report: Report, targets: Sequence[Target]) -> Report:
+        """Write each target, and return the report with an error added for each file that cannot be written."""
+        if report.environments and self.environ.get(_PLAN_STAGES, "").strip():
+            return self._write_per_environment(report, targets)
+        for target in targets:
+            report = self._write_target(report, target)
+        return report
+
+    def _write_per_environment(self, report: Report, targets: Sequence[Target]) -> Report:
+        unwritable = list[Diagnostic]()
+        for environment_report in report.environments:
+            single_report = replace(report, environments=(environment_report,))
+            for target in targets:
+                file = section_file(target.path, environment_report.environment)
+                single_report = self._write_target(single_report, replace(target, path=file))
+            unwritable += (problem for problem in single_report.diagnostics if problem not in report.diagnostics)
+        return replace(report, diagnostics=(*report.diagnostics, *unwritable))
+
+    def _write_target(self, report: Report, target: Target) -> Report:
+        from nyl.report.runner_values import without_runner_values
+
+        environ = self.environ
+        is_json = target.form is TargetForm.JSON
+        is_in_action = ACTION_COMMAND in environ
+        adapted = with_adapted_diagnostics(report, environ, is_quiet=not is_json)
+        if is_json and is_in_action:
+            # The Action turns this file's diagnostics into annotations, so they need the wording for people.
+            adapted = with_worded_messages(adapted)
+        masked = without_runner_values(adapted, environ, self.public_variables, self.secrets, keeps_outputs=is_json)
+        try:
+            _write_file(target.path, _target_chunks(masked, target.form, environ))
+            # After `nyl preview prune`, the Action comments on each removed preview's pull request, from its own file.
+            if target.form is TargetForm.MARKDOWN and report.operation == PRUNE and is_in_action:
+                for environment_report in masked.environments:
+                    comment = comment_in(environ, Report(report.kind, (environment_report,)))
+                    _write_file(section_file(target.path, environment_report.environment), [comment])
+        except OSError as error:
+            problem = _unwritable(target, error.strerror or str(error))
+            return replace(report, diagnostics=(*report.diagnostics, *problem.diagnostics))
+        return report
 
 
 def check_targets(targets: Sequence[Target]) -> None:
@@ -45,6 +99,16 @@ def summary_in(environ: Mapping[str, str], report: Report) -> str:
     return markdown_text(report, markdown_context(environ), SUMMARY_LIMIT)
 
 
+def with_adapted_diagnostics(report: Report, environ: Mapping[str, str], *, is_quiet: bool = False) -> Report:
+    """Drop and merge repetitive warnings if `is_quiet`. In nyl's GitHub Action, make the fixes suggest workflows."""
+    # `quieted` merges warnings by the commands in their fixes, so it must run before workflows replace those commands.
+    if is_quiet:
+        from nyl.report.quiet import quieted
+
+        report = quieted(report)
+    return with_workflow_fixes(report, environ) if ACTION_COMMAND in environ else report
+
+
 def with_workflow_fixes(report: Report, environ: Mapping[str, str]) -> Report:
     """Make the fixes suggest a workflow, such as `nyl-operate`, instead of a command.
 
@@ -62,63 +126,6 @@ def with_workflow_fixes(report: Report, environ: Mapping[str, str]) -> Report:
     return replace(report, environments=environment_reports, diagnostics=rewritten.diagnostics)
 
 
-def with_output_wording(report: Report, environ: Mapping[str, str], *, is_quiet: bool) -> Report:
-    """Drop and merge repetitive warnings if `is_quiet`. In nyl's GitHub Action, make the fixes suggest workflows."""
-    # `quieted` merges warnings by the commands in their fixes, so it must run before workflows replace those commands.
-    if is_quiet:
-        from nyl.report.quiet import quieted
-
-        report = quieted(report)
-    return with_workflow_fixes(report, environ) if ACTION_COMMAND in environ else report
-
-
-def write_environment_files(
-    report: Report,
-    targets: Sequence[Target],
-    environ: Mapping[str, str],
-    public_variables: Sequence[str],
-    secrets: Collection[str],
-) -> Report:
-    """Like `write_target`, but write a separate report for each environment, to separate files."""
-    unwritable = list[Diagnostic]()
-    for environment_report in report.environments:
-        single_report = replace(report, environments=(environment_report,))
-        for target in targets:
-            file = section_file(target.path, environment_report.environment)
-            single_report = write_target(single_report, replace(target, path=file), environ, public_variables, secrets)
-        unwritable += (problem for problem in single_report.diagnostics if problem not in report.diagnostics)
-    return replace(report, diagnostics=(*report.diagnostics, *unwritable))
-
-
-def write_target(
-    report: Report,
-    target: Target,
-    environ: Mapping[str, str],
-    public_variables: Sequence[str],
-    secrets: Collection[str],
-) -> Report:
-    """Write a report file and return the report, with a diagnostic added on failure."""
-    from nyl.report.runner_values import without_runner_values
-
-    is_json = target.form is TargetForm.JSON
-    reworded = with_output_wording(report, environ, is_quiet=not is_json)
-    if is_json and ACTION_COMMAND in environ:
-        # The Action turns this file's diagnostics into annotations, so they need the wording for people.
-        reworded = with_worded_messages(reworded)
-    masked = without_runner_values(reworded, environ, public_variables, secrets, keeps_outputs=is_json)
-    try:
-        _write_file(target.path, _target_chunks(masked, target.form, environ))
-        # After `nyl preview prune`, the Action comments on each removed preview's pull request, from a separate file.
-        if target.form is TargetForm.MARKDOWN and report.operation == PRUNE and ACTION_COMMAND in environ:
-            for environment_report in masked.environments:
-                comment = comment_in(environ, Report(report.kind, (environment_report,)))
-                _write_file(section_file(target.path, environment_report.environment), [comment])
-    except OSError as error:
-        problem = _unwritable(target, error.strerror or str(error))
-        return replace(report, diagnostics=(*report.diagnostics, *problem.diagnostics))
-    return report
-
-
 def _write_file(path: Path, chunks: Iterable[str]) -> None:
     """Replace a file atomically, or write directly to a device or pipe."""
     if path.exists() and not path.is_file():
@@ -134,6 +141,7 @@ def _target_chunks(report: Report, form: TargetForm, environ: Mapping[str, str])
     if form is TargetForm.HTML:
         from nyl.report.html.page import html_text
 
+        # After `nyl status --local`, the commands that the page suggests need --local too.
         return [html_text(report, local_fix) if report.activity and report.activity.local else html_text(report)]
 
     return [comment_in(environ, report) if form is TargetForm.MARKDOWN else summary_in(environ, report)]

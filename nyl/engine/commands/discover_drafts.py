@@ -27,7 +27,7 @@ from nyl.project.loading.discovery import Project
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.discovery import unit_names
 from nyl.units.terraform.layouts.deployments import RootDeployment
-from nyl.units.terraform.layouts.inference import name_sources
+from nyl.units.terraform.layouts.inference import naming_paths_by_pattern
 
 _PLACEHOLDER_NAME = "_"
 """Stands in for the unit names in `directory_for`, because they are chosen only once the directory is known."""
@@ -40,7 +40,7 @@ class UnitDraft(Struct, frozen=True):
     name: str
     kind: str
     file: str
-    placement: TargetEnvironments
+    target_environments: TargetEnvironments
     """The unit's environments, and the labels that it needs for them to select it."""
     is_requested: bool = True
     extends: ExistingUnit | None = None
@@ -57,7 +57,8 @@ def new_unit_drafts(
 ) -> Iterator[UnitDraft]:
     """Draft a new unit for each pattern that has a requested deployment without a unit.
 
-    `deployments` are all those in the repository. `assumed_kind` is used if no file identifies a module's tool.
+    `deployments` are all those in the repository. Of these, `without_unit` have no unit yet, and `requested` are those
+    that the command's arguments select. `assumed_kind` is used if no file identifies a module's tool.
     """
     folder = directory_for(workspace, project, Editable.UNIT, [_PLACEHOLDER_NAME])
     existing_names = {unit.name for unit in project.units}
@@ -102,8 +103,8 @@ def extension_drafts(
         (unit,) = candidates
         # Only an `enabled` line in the form that this command writes can be extended.
         if not unit.enabled and enabled_environments(read_text(tree, unit.file)):
-            placement = placement_in(project, deployment.environment)
-            drafts.append(UnitDraft(deployment, unit.name, unit.kind, unit.file, placement, extends=unit))
+            target = placement_in(project, deployment.environment)
+            drafts.append(UnitDraft(deployment, unit.name, unit.kind, unit.file, target, extends=unit))
     return drafts
 
 
@@ -115,32 +116,34 @@ def _drafts_of_pattern(
     name: str,
     assumed_kind: str,
 ) -> Iterator[UnitDraft]:
-    """Draft the units for a pattern's deployments, `group`.
-
-    They normally share one file, such as `app.yaml`, which also describes the deployments that were not requested.
-    If their kinds differ or their environments need conflicting labels, each requested deployment gets its own file,
-    such as `app-prod.yaml`. Its unit is still named `app`, unless an environment would select two such units.
-    """
-    placements = [placement_in(project, each.environment) for each in group]
-    shared_labels = common_labels(placements)  # None if the environments' selectors conflict
+    """Draft the units for a pattern's deployments, `group`, in one file if a single unit can describe them all."""
+    targets = [placement_in(project, each.environment) for each in group]
+    shared_labels = common_labels(targets)  # None if the environments' selectors conflict
     kinds = {each.kind for each in group if each.kind} or {assumed_kind}
-    # With separate files, each unit has the labels of its own placement. Count the units that each environment selects.
-    units_per_environment = (
-        sum(env.selects(each.labels) for each in placements) for env in project.environments.values()
-    )
-    can_share_name = all(count <= 1 for count in units_per_environment)
-    for deployment, placement in zip(group, placements, strict=True):
-        is_requested = deployment.environment in requested_environments
-        if shared_labels is not None and len(kinds) == 1:
-            (kind,) = kinds
-            file = _unit_file(folder, name)
-            yield UnitDraft(deployment, name, kind, file, replace(placement, labels=shared_labels), is_requested)
-        elif is_requested:
+    if shared_labels is not None and len(kinds) == 1:
+        # One file, such as `app.yaml`, which also describes the deployments that were not requested.
+        (kind,) = kinds
+        file = _unit_file(folder, name)
+        for deployment, target in zip(group, targets, strict=True):
+            is_requested = deployment.environment in requested_environments
+            yield UnitDraft(deployment, name, kind, file, replace(target, labels=shared_labels), is_requested)
+        return
+
+    # A file per requested deployment, such as `app-prod.yaml`. Its unit is still named `app`, if that is unambiguous.
+    is_name_ambiguous = _is_more_than_one_selected(project, targets)
+    for deployment, target in zip(group, targets, strict=True):
+        if deployment.environment in requested_environments:
             # A name has at most 63 characters: two parts of 31, and a dash.
-            name_with_environment = f"{name[:31].rstrip('-')}-{str(deployment.environment)[:31].rstrip('-')}"
+            long_name = f"{name[:31].rstrip('-')}-{str(deployment.environment)[:31].rstrip('-')}"
+            unit_name = long_name if is_name_ambiguous else name
             kind = deployment.kind or assumed_kind
-            unit_name = name if can_share_name else name_with_environment
-            yield UnitDraft(deployment, unit_name, kind, _unit_file(folder, name_with_environment), placement)
+            yield UnitDraft(deployment, unit_name, kind, _unit_file(folder, long_name), target)
+
+
+def _is_more_than_one_selected(project: Project, targets: Sequence[TargetEnvironments]) -> bool:
+    """Return whether any environment would select several units, if each unit had the labels of one of `targets`."""
+    environments = project.environments.values()
+    return any(sum(environment.selects(each.labels) for each in targets) > 1 for environment in environments)
 
 
 def _names_by_pattern(
@@ -153,28 +156,28 @@ def _names_by_pattern(
     Suppose that `envs/dev/cache` already has the unit `cache`, and is then copied to `envs/prod/cache`. `unit_names`
     would add a hash to the taken name, so the copy is instead named after its environments, as `cache-prod`.
     """
-    paths = name_sources(deployments)
-    names_even_if_taken = unit_names(paths.values(), lambda _: False)
-    free_names = unit_names(paths.values(), is_taken)
-    names = {pattern: free_names[path] for pattern, path in paths.items()}
+    path_of = naming_paths_by_pattern(deployments)  # such as {"envs/*/cache": "cache"}
+    preferred_names = unit_names(path_of.values(), lambda _: False)  # by path, as if no name were taken
+    unique_names = unit_names(path_of.values(), is_taken)  # by path, with a hash added to a taken name
+    names = {pattern: unique_names[path] for pattern, path in path_of.items()}
     deployment_counts = Counter(each.pattern for each in deployments)
     for pattern, group in without_unit_by_pattern.items():
-        plain_name = names_even_if_taken[paths[pattern]]
+        preferred = preferred_names[path_of[pattern]]
         some_have_unit = len(group) < deployment_counts[pattern]
-        if some_have_unit and is_taken(plain_name):
-            name = "-".join([plain_name, *sorted(each.environment for each in group if each.environment)])
+        if some_have_unit and is_taken(preferred):
+            name = "-".join([preferred, *sorted(each.environment for each in group if each.environment)])
             if is_name(name) and not is_taken(name) and name not in names.values():
                 names[pattern] = name
     return names
 
 
 def _has_assumed_environment(deployment: RootDeployment) -> bool:
-    """Return whether nyl has only assumed a deployment's environment, because no name in the repository shows it.
-
-    nyl assumes production for `shop/app` next to `shop-staging/app`, and `default` for a module without any such hint.
-    """
+    """Return whether nyl has only assumed a deployment's environment, because no name in the repository shows it."""
+    # `shop/app` appears to be production if it is next to `shop-staging/app`.
+    appears_to_be_production = deployment.production_directory is not None
+    # `evidence` is what an environment was inferred from, such as file names.
     fell_back_to_default = deployment.environment == DEFAULT and not deployment.evidence
-    return fell_back_to_default or deployment.production_directory is not None
+    return appears_to_be_production or fell_back_to_default
 
 
 def read_text(tree: SourceTree, file: str) -> str:

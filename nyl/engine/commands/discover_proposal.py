@@ -217,7 +217,7 @@ def _generate_unit(
 ) -> ProposedUnit:
     """Generate a draft's unit. Per environment, `existing_names` is keyed by directory, and `new_names` by pattern."""
     deployment = draft.deployment
-    proposer = replace(proposer, placement=draft.placement)
+    proposer = replace(proposer, placement=draft.target_environments)
     unit = proposer.propose(deployment.directory, roles[deployment.directory], draft.name, draft.kind, deployment)
     # `atlantis.yaml` can require other modules to run first. Look up each one's unit among the new units, then among
     # the existing ones. If it has no unit, derive a name from its directory, such as `envs-dev-db`.

@@ -36,7 +36,7 @@ def test_every_input_reaches_nyl_as_a_variable() -> None:
     handed = {value: name for step in STEPS for name, value in step.get("env", {}).items()}
     for name in set(DOCUMENT["inputs"]) - {"python-version", "git-token", "operation"}:
         assert handed[f"${{{{ inputs.{name} }}}}"] == PREFIX + name.upper().replace("-", "_")
-    assert handed["${{ inputs.command }}"] == f"{PREFIX}OPERATION_NAME"
+    assert handed["${{ inputs.operation }}"] == f"{PREFIX}OPERATION_NAME"
 
 
 def test_every_output_comes_from_the_step_that_runs_nyl() -> None:

@@ -67,7 +67,7 @@ def wait(world, events, if_newest=timedelta(hours=2)):
     clock = SteppingClock(events)
     with chdir(world.root):
         process = Surroundings(world.environ | job, world.root, clock)
-        wait_for_runs("dev", timedelta(minutes=30), process, if_newest=if_newest)
+        wait_for_runs("dev", timedelta(minutes=30), process, limit_if_newest=if_newest)
     return clock.minutes
 
 

@@ -7,7 +7,7 @@ A *project* is an entry of `atlantis.yaml`. It arrives here as a deployment whos
 If the evidence is ambiguous, the deployment gets a *question*: a problem that disables the unit until it is answered.
 
 Call `infer_deployments` first, and `with_environment_names` to match the result to the existing Environments.
-`name_sources` and `prerequisites` then supply the units' names and dependencies.
+`naming_paths_by_pattern` and `prerequisites` then supply the units' names and dependencies.
 """
 
 import posixpath
@@ -111,7 +111,7 @@ def prerequisites(deployment: RootDeployment, deployments: Sequence[RootDeployme
     return listed + [other for other, group in earlier if group == previous_group and other not in listed]
 
 
-def name_sources(deployments: Sequence[RootDeployment]) -> dict[str, str]:
+def naming_paths_by_pattern(deployments: Sequence[RootDeployment]) -> dict[str, str]:
     """Return a distinct path for each pattern, from which the unit's name is derived.
 
     `envs/*/app` becomes `app`, or `envs/(env)/app` if another pattern also becomes `app`.
