@@ -15,8 +15,9 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import CommandLine
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import RunOutcome
-from nyl.engine.execution.records import RunFacts, audit_details
-from nyl.engine.execution.unit_reports import imported_report, why_not_started
+from nyl.engine.execution.audit import audit_details
+from nyl.engine.execution.records import RunFacts
+from nyl.engine.execution.run_rows import imported_report, why_not_started
 from nyl.engine.execution.unit_warnings import condition_warnings
 from nyl.engine.model.results import EnvironmentReport, Result, UnitReport
 from nyl.engine.removal.deletions import Deletions

@@ -21,13 +21,11 @@ from nyl.core.canonical import digest
 from nyl.core.clock import Instant
 from nyl.core.ids import new_id
 from nyl.core.structs import replace
-from nyl.engine.execution.agenda import Ended
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.approvers import Approver
 from nyl.engine.rules.attestations import driver_results, merge_results
-from nyl.engine.rules.decision import Decision
 from nyl.engine.rules.exec_repairs import repair_of
 from nyl.state.model.attestations import Subject
 from nyl.state.model.coordination import Checkpoint
@@ -45,7 +43,7 @@ from nyl.state.model.documents import (
     Work,
 )
 from nyl.state.model.renaming import former_names
-from nyl.units.outcomes import Failed, Removed, Succeeded, Uncertain
+from nyl.units.outcomes import Failed, Succeeded, Uncertain
 
 
 class RunFacts(Struct, frozen=True):
@@ -249,55 +247,3 @@ def _condition(
 def new_artifacts(results: Mapping[str, Checkpoint]) -> dict[str, Mapping[str, Data]]:
     """Return this run's artifacts by unit, omitting units that have none."""
     return {name: checkpoint.artifacts for name, checkpoint in results.items() if checkpoint.artifacts}
-
-
-def drift_repaired(ended: Mapping[str, Ended]) -> tuple[str, ...]:
-    """Return the sorted units that were executed to repair drift, excluding those forced by --reapply."""
-    repaired = []
-    for name, result in ended.items():
-        decision = result.started.decision
-        is_drift_repair = decision.drifted and not decision.forced
-        if is_drift_repair and isinstance(result.outcome, Succeeded):
-            repaired.append(name)
-    return tuple(sorted(repaired))
-
-
-def approval_of(facts: RunFacts, decision: Decision) -> Data | None:
-    """Return the record of the approval with which an execution or teardown starts, if it has one."""
-    if decision.approval is None or facts.approver is None:
-        return None
-    return facts.approver.record(decision.approval.digest)
-
-
-def used_approval(facts: RunFacts, ended: Ended) -> Data | None:
-    """Like `approval_of`, for finished work. Also record whether the approval covered only the plan's outline."""
-    record = approval_of(facts, ended.started.decision)
-    by_outline = isinstance(ended.outcome, Succeeded | Removed) and ended.outcome.by_outline
-    if record is not None and by_outline:
-        return {**record, "outline": True}
-    return record
-
-
-def approvals_of(facts: RunFacts, decisions: Mapping[str, Decision]) -> dict[str, Data]:
-    """Return `approval_of` for each approved unit."""
-    records = {name: approval_of(facts, decision) for name, decision in decisions.items()}
-    return {name: record for name, record in records.items() if record is not None}
-
-
-def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mapping[str, Data]) -> dict[str, object]:
-    """Return a commit summary's non-empty `driftRepaired`, `reapplied` and `approvals` entries.
-
-    `inherited` contains the approvals imported from dead runs, by unit.
-    """
-    repaired = list(drift_repaired(ended))
-    forced = [name for name, result in sorted(ended.items()) if result.started.decision.forced]
-    from_this_run = {name: record for name, result in ended.items() if (record := used_approval(facts, result))}
-    approvals = dict(sorted({**inherited, **from_this_run}.items()))
-    details: dict[str, object] = {}
-    if repaired:
-        details["driftRepaired"] = repaired
-    if forced:
-        details["reapplied"] = {"units": forced, **facts.reapply}
-    if approvals:
-        details["approvals"] = approvals
-    return details

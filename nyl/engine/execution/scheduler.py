@@ -28,8 +28,9 @@ from nyl.core.clock import Clock, Instant
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CancellationToken
 from nyl.engine.execution.agenda import Agenda, Ended, RunOutcome, Started
+from nyl.engine.execution.audit import approvals_of
 from nyl.engine.execution.dispatcher import Dispatcher, Evaluated, ResultBatching
-from nyl.engine.execution.records import RunFacts, approvals_of
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.events import Listener, WaveStarted
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.plan_stops import LimitExceeded

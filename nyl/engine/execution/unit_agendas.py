@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import AnyOutcome, Ended, RunOutcome, Started, Unblocked
+from nyl.engine.execution.audit import used_approval
 from nyl.engine.execution.claims import ClaimGuard, Request
 from nyl.engine.execution.record_changes import changes_of
 from nyl.engine.execution.records import (
@@ -23,7 +24,6 @@ from nyl.engine.execution.records import (
     condition_checkpoint,
     desired_document,
     receipt_checkpoint,
-    used_approval,
     with_secret_ranges,
 )
 from nyl.engine.prepare.units import CheckedUnit, is_terraform

@@ -17,7 +17,7 @@ from nyl.core.sentences import Clauses, Phrase, Sentence, clauses_of
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, UnitReport
 from nyl.engine.model.stops import Cause, Stop
-from nyl.engine.model.unit_graph import are_local
+from nyl.engine.model.teardown_blockers import are_local
 from nyl.engine.removal.deletions import Deletions
 from nyl.engine.removal.teardown_reports import NEVER_RAN, decided_row, undecided_row
 from nyl.engine.rules.approvals import approve_option

@@ -15,7 +15,8 @@ from nyl.core.masking import combined_masker
 from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended
-from nyl.engine.execution.unit_reports import condition_stop, finished_report, imported_report, with_stopped_plan
+from nyl.engine.execution.run_rows import finished_report, imported_report, with_stopped_plan
+from nyl.engine.execution.unit_reports import condition_stop
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.removal.deletions import Deletions

@@ -19,8 +19,8 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.attestation_reports import AttestationReports
 from nyl.engine.execution.records import RunFacts
+from nyl.engine.execution.run_rows import RunEnd, run_verdict, unit_order, why_not_started
 from nyl.engine.execution.suspects import with_suspects
-from nyl.engine.execution.unit_reports import RunEnd, run_verdict, unit_order, why_not_started
 from nyl.engine.model.results import Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.removal.deletions import Deletions

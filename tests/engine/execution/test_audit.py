@@ -3,7 +3,8 @@
 from typing import Any
 
 from nyl.engine.execution.agenda import AnyOutcome, Ended, Started
-from nyl.engine.execution.records import RunFacts, audit_details, drift_repaired
+from nyl.engine.execution.audit import audit_details, drift_repaired
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.rules.approvers import Approver, ApproverIdentity
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.permissions import Consent

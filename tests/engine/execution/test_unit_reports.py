@@ -6,7 +6,9 @@ import pytest
 import nyl
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
-from nyl.engine.execution.unit_reports import plan_verdict, status_verdict, unit_order
+from nyl.engine.execution.run_rows import unit_order
+from nyl.engine.execution.status_rows import status_verdict
+from nyl.engine.execution.unit_reports import plan_verdict
 from nyl.engine.execution.unit_warnings import condition_warnings
 from nyl.engine.model.results import LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Stop

@@ -1,0 +1,136 @@
+"""Build the rows of `nyl status`."""
+
+from collections.abc import Mapping
+
+from nyl.core.sentences import Clauses, clauses_of
+from nyl.core.structs import replace
+from nyl.engine.execution.unit_reports import (
+    base_row,
+    condition_stop,
+    describe_pending_work,
+    public_outputs,
+    with_failure_fields,
+)
+from nyl.engine.model.results import AttestationReport, UnitReport, UnitState
+from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.attestation_status import declared_statuses, undeclared_reports
+from nyl.engine.rules.decision import DecisionStatus, is_uncertain
+from nyl.engine.rules.drift import health_of
+from nyl.engine.rules.exec_repairs import describe_repair, repair_of
+from nyl.engine.rules.ledger import Ledger
+from nyl.state.model.documents import ConditionState, ObservedUnit
+
+_STATES = {
+    DecisionStatus.CURRENT: UnitState.CURRENT,
+    DecisionStatus.READY: UnitState.READY,
+    DecisionStatus.BLOCKED: UnitState.BLOCKED,
+    DecisionStatus.FAILED: UnitState.FAILED,
+    DecisionStatus.UNCERTAIN: UnitState.UNCERTAIN,
+    DecisionStatus.HELD: UnitState.HELD,
+    DecisionStatus.DRIFTED: UnitState.DRIFTED,
+    DecisionStatus.AWAITING_APPROVAL: UnitState.AWAITING_APPROVAL,
+}
+
+
+def status_verdict(
+    unit: CheckedUnit, resolution: Resolution, ledger: Ledger, running: Mapping[str, str], source_commit: str
+) -> UnitReport:
+    """Report a unit's status. `running` maps executing units to their run ID."""
+    observed = ledger.observed_of(unit.name)
+    condition = observed.condition if observed else None
+    state = UnitState.RUNNING if unit.name in running else _state_of(resolution, observed)
+    if resolution.status is DecisionStatus.HELD:
+        detail = describe_pending_work(unit, resolution, ledger, source_commit)
+    else:
+        detail = _status_detail(resolution, observed, state)
+    report = base_row(unit, resolution, ledger, state)
+    report = replace(
+        report,
+        detail=detail,
+        outputs=public_outputs(unit, observed),
+        receipt=_receipt_status(unit.name, resolution, ledger),
+        health=health_of(observed, ledger.snapshot),
+        attestations=_status_attestations(unit, ledger),
+        run=running.get(unit.name) or report.run,
+    )
+    if condition is None or state not in (UnitState.FAILED, UnitState.UNCERTAIN):
+        return report
+    if state is UnitState.FAILED:
+        report = with_failure_fields(report, condition)
+    # If the row has no stop yet, the next reconcile retries the unit. Add a stop anyway, to explain the failure.
+    return replace(report, stop=report.stop or condition_stop(condition, recovers=True))
+
+
+def _state_of(resolution: Resolution, observed: ObservedUnit | None) -> UnitState:
+    """Report a unit as failed, uncertain or drifted even if the next run would fix it."""
+    status = resolution.status
+    has_work = status in (DecisionStatus.READY, DecisionStatus.BLOCKED, DecisionStatus.AWAITING_APPROVAL)
+    if has_work and is_uncertain(observed):
+        return UnitState.UNCERTAIN
+    condition = observed.condition if observed else None
+    if status is DecisionStatus.READY and condition is not None:
+        return UnitState.FAILED
+    if resolution.decision.drifted and status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
+        return UnitState.DRIFTED
+    return _STATES[status]
+
+
+def _status_detail(resolution: Resolution, observed: ObservedUnit | None, state: UnitState) -> str:
+    """Explain the state of a unit that is not held, and mention any manual change made with `nyl exec`."""
+    condition = observed.condition if observed else None
+    repair = repair_of(observed)
+    manual_change = describe_repair(repair) if repair else ""
+    if condition is not None and condition.state is ConditionState.UNCERTAIN:
+        return Clauses(condition.reason, manual_change)
+    reason = _status_reason(resolution, observed, state)
+    if resolution.status is DecisionStatus.AWAITING_APPROVAL:
+        return reason  # After `nyl exec`, the reason for the approval normally describes the manual change.
+    return Clauses(reason, manual_change)
+
+
+def _status_reason(resolution: Resolution, observed: ObservedUnit | None, state: UnitState) -> str:
+    """Adapt a reconcile's reason for the unit to `nyl status`. Return "" if the state needs no explanation."""
+    condition = observed.condition if observed else None
+    receipt = observed.receipt if observed else None
+    failure = condition if state is UnitState.FAILED else None
+    if failure is not None and failure.retryable:
+        return f"{failure.reason}; the next reconcile retries it"
+    failed_with_other_inputs = condition is not None and condition.execution_key != resolution.key
+    if state is UnitState.AWAITING_APPROVAL and failed_with_other_inputs:
+        return _with_earlier_error(resolution.decision.reason)
+    has_never_run = receipt is None and condition is None
+    if state is UnitState.READY and has_never_run:
+        return ""
+    # The state lacks the results and approvals of a live run. A running unit may therefore seem blocked or unapproved.
+    if state is UnitState.RUNNING and resolution.status is not DecisionStatus.READY:
+        return ""
+    return resolution.decision.reason
+
+
+def _with_earlier_error(reason: str) -> str:
+    """Add the error to the reason of a unit that failed with other inputs, because people look for it in a status."""
+    # The reason's first clause has two wordings. Terminals show "its inputs changed after the last execution failed".
+    # Converting it to a plain `str` selects the other: "the last execution failed and may be retried: ERROR".
+    retry_clause, *others = clauses_of(reason)
+    full_wording = str(retry_clause)
+    return Clauses(full_wording, *others)
+
+
+def _receipt_status(name: str, resolution: Resolution, ledger: Ledger) -> str:
+    observed = ledger.observed_of(name)
+    if observed is None or observed.receipt is None:
+        return "none"
+    recorded = ledger.desired_of(name)
+    recorded_key = recorded.execution_key if recorded else None
+    expected = resolution.key or recorded_key  # A unit that is blocked or not evaluated has no key.
+    if observed.receipt.execution_key == expected and not ledger.has_attempt(name):
+        return "current"
+    return "outdated"
+
+
+def _status_attestations(unit: CheckedUnit, ledger: Ledger) -> tuple[AttestationReport, ...]:
+    """Return the attestations that a unit declares or, without any, those that its driver has reported."""
+    declared = declared_statuses(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
+    reports = declared or undeclared_reports(ledger.observed_of(unit.name), ledger.snapshot)
+    return tuple(replace(report, needs_approval=needs_approval_to_rerun(unit)) for report in reports)
