@@ -188,10 +188,10 @@ def _plan(
     if not _has_method(driver, method):
         return _driver_error(f"the {unit.kind} driver does not support planning")
     capable = cast(Plans, driver)
-    return checked_plan(unit, context, lambda: call(capable))
+    return sanitized_plan(unit, context, lambda: call(capable))
 
 
-def checked_plan(unit: ResolvedUnit, context: UnitContext, call: Callable[[], PlanOutcome]) -> PlanOutcome:
+def sanitized_plan(unit: ResolvedUnit, context: UnitContext, call: Callable[[], PlanOutcome]) -> PlanOutcome:
     """Validate and mask the plan that `call` returns. An exception or invalid plan is a `driver-error` failure."""
     return _call_driver(
         unit,

@@ -17,7 +17,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.audit import audit_details
 from nyl.engine.execution.records import RunFacts
-from nyl.engine.execution.run_rows import imported_report, why_not_started
+from nyl.engine.execution.run_rows import imported_row, why_not_started
 from nyl.engine.execution.unit_warnings import condition_warnings
 from nyl.engine.model.results import EnvironmentReport, Result, UnitReport
 from nyl.engine.removal.deletions import Deletions
@@ -115,7 +115,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         yield from deletion_warnings(environment, self.deletions, self.rerun_command)
         # `deletion_warnings` has already reported the teardowns that failed before they destroyed anything.
         reports = [report for report in self.units if report.unit not in self.deletions.failed_before_start]
-        yield from condition_warnings(environment, reports, request=self.rerun_command)
+        yield from condition_warnings(environment, reports, teardown_command=self.rerun_command)
 
     def _environment_record(self) -> EnvironmentRecord | None:
         """Return the environment's new record, or None to keep the stored one."""
@@ -165,12 +165,12 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         kind = document.unit.kind if document else ""
         observed = ledger.observed_of(name)
         if name in ledger.dropped:  # its records are deleted, so there is no receipt to report
-            report = imported_report(name, kind, observed, otherwise=Result.REMOVED, imported=False)
+            report = imported_row(name, kind, observed, otherwise=Result.REMOVED, imported=False)
         else:
             has_receipt = observed is not None and observed.receipt is not None
             is_imported = has_receipt and name in ledger.takeover.imported
             # The fallback is for a unit that the dead run left with neither a condition nor a new receipt.
-            report = imported_report(name, kind, observed, otherwise=Result.PENDING_TEARDOWN, imported=is_imported)
+            report = imported_row(name, kind, observed, otherwise=Result.PENDING_TEARDOWN, imported=is_imported)
         if report.verdict is Result.FAILED:
             return report
         return replace(report, category=None, retryable=None)  # These fields describe only a failure.

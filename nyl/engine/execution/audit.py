@@ -1,4 +1,7 @@
-"""Build the audit record."""
+"""Summarize a run's approvals, forced units and drift repairs for the audit record in its transition commit.
+
+After `nyl reconcile --approve db`, for example, `approvals` has an entry for `db` that says who approved it.
+"""
 
 from collections.abc import Mapping
 
@@ -14,15 +17,14 @@ from nyl.units.outcomes import Removed, Succeeded
 def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mapping[str, Data]) -> dict[str, object]:
     """Return a commit summary's non-empty `driftRepaired`, `reapplied` and `approvals` entries.
 
-    `inherited` contains the approvals imported from dead runs, by unit.
+    `ended` has this run's results, and `inherited` the approvals imported from dead runs. Both are keyed by unit.
     """
-    repaired = list(drift_repaired(ended))
     forced = [name for name, result in sorted(ended.items()) if result.started.decision.forced]
     from_this_run = {name: record for name, result in ended.items() if (record := used_approval(facts, result))}
     approvals = dict(sorted({**inherited, **from_this_run}.items()))
     details: dict[str, object] = {}
-    if repaired:
-        details["driftRepaired"] = repaired
+    if repaired := drift_repaired(ended):
+        details["driftRepaired"] = list(repaired)
     if forced:
         details["reapplied"] = {"units": forced, **facts.reapply}
     if approvals:
@@ -55,7 +57,7 @@ def approval_of(facts: RunFacts, decision: Decision) -> Data | None:
 
 
 def used_approval(facts: RunFacts, ended: Ended) -> Data | None:
-    """Like `approval_of`, for finished work. Also record whether the approval covered only the plan's outline."""
+    """Like `approval_of`, for finished work. Also record if only the plan's outline was approved."""
     record = approval_of(facts, ended.started.decision)
     by_outline = isinstance(ended.outcome, Succeeded | Removed) and ended.outcome.by_outline
     if record is not None and by_outline:

@@ -3,11 +3,10 @@
 Suppose that a run was killed while it executed `db`, whose recovery policy is `inspect`, and that `app` depends on it:
 
 1. `Inspections` passes the recorded document of `db` to its driver, which checks whether it was applied.
-2. If it was, `db` gets a receipt. If it had no effect, `discard_inconclusive` lets `db` start again in this run.
+2. If it was, `db` gets a receipt. If it had no effect, `forget_inspections` lets `db` start again in this run.
 3. `Executions` runs the units that are now ready, and `alternate_agendas` returns to step 1 if necessary.
 
-The scheduler calls `ready`, then `begin`, `checkpoint` and `advance` for each unit, and finally `renew`. It does not
-start a unit that is in `RunOutcome.ended`, whose names the methods receive as `ended`.
+The scheduler calls `ready`, then `begin`, `checkpoint` and `advance` for each unit, and finally `renew`.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -64,7 +63,7 @@ class Inspections(Struct):
         return count_done(self.resolver, ended)
 
     def ready(self, ended: Collection[str]) -> list[str]:
-        """Return the units that can be inspected now, sorted by name."""
+        """Return the units that can be inspected now, sorted by name. `ended` names those that already finished."""
         names = [name for name in self.resolver.inspectable(self.only) if name not in ended]
         documents = {}
         for name in names:
@@ -90,7 +89,7 @@ class Inspections(Struct):
         if isinstance(recorded, NylError):
             unreadable = Unknown(recorded.diagnostic.message)
             return Started(environment, self.units[name], document, decision, lambda: unreadable)
-        receipt = self.ledger.facts_of(name)
+        receipt = self.ledger.facts_of(name)  # the last receipt, in the form that drivers receive
         return Started(environment, recorded.unit, document, decision, lambda: self.inspect(recorded, receipt))
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
@@ -118,11 +117,11 @@ class Inspections(Struct):
         self.resolver.renew(names)
 
 
-def discard_inconclusive(outcome: RunOutcome, resolver: Resolver) -> None:
+def forget_inspections(outcome: RunOutcome, resolver: Resolver) -> None:
     """Remove each inspected unit from `outcome.ended`, unless the inspection has made it current.
 
-    If the execution had no effect, for example, the unit can then start in this run. If the result is unknown, the
-    report shows the unit's status instead of the inspection.
+    The scheduler starts no unit in `outcome.ended`. If the execution had no effect, the unit can now start in this run.
+    If the result is unknown, the report shows the unit's status instead of the inspection.
     """
     for name, ended in list(outcome.ended.items()):
         if not ended.started.decision.inspecting:

@@ -1,15 +1,10 @@
-"""Check a unit's plan against its `Permission` and the policies, and apply it only if both allow that.
+"""Check a unit's plan against the run's limits and the policies, and apply it only if both allow that.
 
-Suppose that a run has --no-destroy, and the plan of `db` deletes a disk. `check_change` then returns a `Stop`, the
-reason that an approval is needed. The unit's outcome is `LimitExceeded`, an `AwaitingApproval` with that reason and the
-plan. A policy's denial is a `Failed` instead.
+Suppose that a run has --no-destroy, and the plan of `db` deletes a disk. `db` then changes nothing and awaits approval,
+and the report shows the plan and the reason. If a policy denies the plan, `db` fails instead.
 
-| The driver's method | Function | nyl checks |
-| --- | --- | --- |
-| Is marked with `@confirms` | `apply_confirmed` | The plan that the driver submits before its first effect |
-| Is not marked | `apply_within` | A separate plan, and then requires a change with the same digest |
-
-`allowed` is that `Permission`, or a short form of it: a change digest allows only that change, and None allows any.
+Some drivers submit their plan to nyl before their first effect, and wait for the answer. `apply_confirmed` runs those.
+For all others, `apply_after_separate_plan` first requests a plan, and then allows only a change with the same digest.
 """
 
 from collections.abc import Callable
@@ -40,13 +35,13 @@ def apply_confirmed(
     apply: Callable[[], _Outcome],
     policies: "PolicyCheck | None",
 ) -> _Outcome | AwaitingApproval:
-    """Call `apply`, and check the plan that the driver submits.
+    """Run the driver with `apply`, and check the plan that it submits.
 
-    1. `apply` runs the driver, which makes its plan and passes it to `check`, through `context.confirm`.
-    2. `check` lets the driver continue or stops it, and keeps the plan in `permitted_plans` or `stopped_outcomes`.
-    3. The driver's outcome does not include the plan, so the details for the report are added from those lists.
+    `allowed` has the limits from options such as --no-destroy and --approve. `check` is installed as
+    `context.check_plan`, which receives the driver's plan. The driver's outcome does not include that plan, so `check`
+    keeps it in `permitted_plans` or `stopped_outcomes` for the report.
     """
-    from nyl.units.execution import checked_plan
+    from nyl.units.execution import sanitized_plan
 
     permission = as_permission(allowed)
     needs_check = permission.needs_plan or permission.approved_digest or policies
@@ -57,7 +52,7 @@ def apply_confirmed(
 
     def check(submitted: Planned, render_text: Callable[[], str] | None) -> Failed | AwaitingApproval | None:
         """Return None to let the driver apply the plan, or else the outcome with which it must stop."""
-        planned = checked_plan(unit, context, lambda: submitted)
+        planned = sanitized_plan(unit, context, lambda: submitted)  # validates it and masks secrets
         if isinstance(planned, Failed):
             return replace(planned, started=False)
         failure_or_stop = _failure_or_stop(permission, planned, context, policies)
@@ -76,7 +71,7 @@ def apply_confirmed(
     outcome = apply()
     if stopped_outcomes and isinstance(outcome, AwaitingApproval):
         return stopped_outcomes[-1]
-    # With --no-destroy, a publication reports the objects that it removed.
+    # With --no-destroy, a unit that publishes Kubernetes manifests warns about the objects that it has removed.
     if permission.lists_removals and permitted_plans and isinstance(outcome, Succeeded):
         context.warnings.extend(removal_warnings(unit.environment, unit.name, permitted_plans[-1].resources or ()))
     # The audit record shows whether the approval covered only the plan's outline.
@@ -85,14 +80,14 @@ def apply_confirmed(
     return outcome
 
 
-def apply_within(
+def apply_after_separate_plan(
     allowed: AllowedChange,
     context: UnitContext,
     plan: Callable[[], PlanOutcome],
     apply: Callable[[], _Outcome],
     policies: "PolicyCheck | None" = None,
 ) -> _Outcome | Failed | AwaitingApproval:
-    """Call `plan`, check the result, and then call `apply`, for a driver that does not submit its own plan.
+    """Call `plan`, check the result, and then call `apply`, for a driver that does not submit its plan.
 
     The driver finds the checked plan's digest in `context.approved_digest`, and must stop if its change differs. If the
     only limit is an approved digest, that comparison is enough, so `plan` is skipped.
@@ -124,11 +119,11 @@ def _with_text(
     unit: ResolvedUnit, context: UnitContext, submitted: Planned, render_text: Callable[[], str] | None
 ) -> Planned | None:
     """Return a submitted plan with its text, validated and masked, or None if the text is unavailable."""
-    from nyl.units.execution import checked_plan
+    from nyl.units.execution import sanitized_plan
 
     if not render_text:
         return None
-    planned = checked_plan(unit, context, lambda: replace(submitted, text=render_text()))
+    planned = sanitized_plan(unit, context, lambda: replace(submitted, text=render_text()))
     return planned if isinstance(planned, Planned) else None
 
 
@@ -145,16 +140,17 @@ def _failure_or_stop(
 
 
 def _log_differing_values(planned: Planned, permission: Permission, context: UnitContext) -> None:
-    """Name the attributes whose values differ from `permission.ceiling`, the plan that a person has reviewed."""
+    """Log the attributes whose values differ from `permission.ceiling`, the plan that a person has reviewed."""
     if attributes := differing_attributes(planned, permission.ceiling):
         context.sink(context.masker.mask(f"nyl: these values differ from the earlier plan: {enumerated(attributes)}"))
 
 
 def _stopped_outcome(stop: Stop, planned: Planned, context: UnitContext) -> LimitExceeded:
+    """Return the outcome of a plan that needs an approval. `LimitExceeded` is a subclass of `AwaitingApproval`."""
     return LimitExceeded(
         digest=planned.digest,
         reason=stop.text,
-        planned=replace(planned, document=None),
+        planned=replace(planned, document=None),  # the tool's JSON plan is not masked, so no report may have it
         cause=stop.cause,
         plan_may_vary=stop.plan_may_vary,
         outline_digest=stop.outline_digest,

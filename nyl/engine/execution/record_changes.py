@@ -1,10 +1,8 @@
 """Compare a declared unit with its stored documents, to find out what has changed.
 
-Suppose that a commit edits only the `teardown` script of `db`. The unit does not run, but a later teardown uses its
-stored desired document, which may therefore need an update. `changed_without_running` decides that from two documents,
-and `changes_record` first builds the new one. `step_warnings` warns if the new script may not match the deployment.
-
-For a unit that does run, `changes_of` says how its inputs have changed.
+If a commit changes the inputs of `db`, the unit runs, and `input_changes_of` explains why. If the commit edits only its
+`teardown` script, `db` does not run. A later teardown uses the stored desired document, so `needs_new_document` decides
+whether to replace that, and `step_warnings` warns if the new script may not match the deployment.
 """
 
 from collections.abc import Iterator, Mapping
@@ -24,7 +22,7 @@ from nyl.git.worktree.snapshots import is_snapshot_ref
 from nyl.state.model.documents import DesiredUnit
 
 
-def changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation | None:
+def input_changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation | None:
     """Return how a unit's inputs differ from those of its receipt. Return None if they are equal or unknown."""
     observed = ledger.observed_of(unit.name)
     receipt = observed.receipt if observed else None
@@ -35,7 +33,7 @@ def changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Exp
     return changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, succeeded, receipt)
 
 
-def changed_without_running(
+def needs_new_document(
     recorded: DesiredUnit | None, document: DesiredUnit, step_files: StepFileComparison | None = None
 ) -> bool:
     """Return whether a unit that does not run needs `document` to replace its `recorded` desired document."""
@@ -43,8 +41,8 @@ def changed_without_running(
         return False
     if recorded.spec != document.spec or recorded.resolved_spec != document.resolved_spec:
         return True
-    teardown_obstacles_changed = recorded.readiness != document.readiness
-    if teardown_obstacles_changed or recorded.execution_key != document.execution_key:
+    # `readiness` has the driver's reasons why a teardown would be incomplete.
+    if recorded.readiness != document.readiness or recorded.execution_key != document.execution_key:
         return True
     # The unit was deployed from uncommitted files with --worktree, and the source is now an ordinary commit.
     if is_snapshot_ref(recorded.source_revision) and not is_snapshot_ref(document.source_revision):
@@ -53,11 +51,13 @@ def changed_without_running(
     return step_files is not None and step_files.changes(recorded, document).is_safe_update
 
 
-def changes_record(prepared: PreparedEnvironment, ledger: Ledger, unit: CheckedUnit, resolution: Resolution) -> bool:
+def would_store_document(
+    prepared: PreparedEnvironment, ledger: Ledger, unit: CheckedUnit, resolution: Resolution
+) -> bool:
     """Return whether a run would store a new desired document for a current unit."""
     recorded = ledger.desired_of(unit.name)
     document = desired_document(RunFacts.dry_run(prepared.name, prepared.source), unit, resolution, recorded)
-    return changed_without_running(recorded, document, prepared.step_files)
+    return needs_new_document(recorded, document, prepared.step_files)
 
 
 def fetch_step_files(prepared: PreparedEnvironment, resolutions: Mapping[str, Resolution], ledger: Ledger) -> None:
@@ -93,6 +93,6 @@ def step_warnings(
         document = desired_document(facts, prepared.units[name], resolutions[name], recorded)
         # The warning says which files the steps will use. With unsafe files, nyl keeps the stored document, and so the
         # old files, unless something else calls for a new document, such as an edit of the spec.
-        keeps_recorded_commit = not changed_without_running(recorded, document)
+        keeps_recorded_commit = not needs_new_document(recorded, document)
         if warning := prepared.step_files.warning(recorded, document, is_kept=keeps_recorded_commit):
             yield warning

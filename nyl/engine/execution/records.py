@@ -1,17 +1,14 @@
-"""Build the documents that a run stores about its units.
+"""Build the two documents that a run stores about a unit.
 
-Each unit has two documents: the *desired* one has its spec and inputs, and the *observed* one has its receipt and any
-condition.
-
-* Before a unit starts, `desired_document` builds its desired document.
-* When the unit ends, `receipt_checkpoint` or `condition_checkpoint` builds its observed document.
-* `audit_details` summarizes the approvals, forced units and drift repairs for the transition commit.
+Before `db` starts, `desired_document` builds its *desired* document, with its spec and inputs. When `db` ends,
+`receipt_checkpoint` or `condition_checkpoint` builds its *observed* document, with its receipt and any condition.
 
 A spec or an output can contain the value of a GitHub secret. The document then also stores where that text is, its
 *secret ranges*, because a later job may not know the secret and could not find it.
 """
 
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from typing import Self
 
 from msgspec import Struct
@@ -36,7 +33,6 @@ from nyl.state.model.documents import (
     DesiredUnit,
     LifecycleState,
     ObservedUnit,
-    Provenance,
     Receipt,
     SecretRanges,
     UnitIdentity,
@@ -47,14 +43,14 @@ from nyl.units.outcomes import Failed, Succeeded, Uncertain
 
 
 class RunFacts(Struct, frozen=True):
-    """The values that all documents of a run share."""
+    """The values that all documents of a run share, and the functions that give access to its secrets."""
 
     environment: str
     run: str
     source_commit: str
     source_revision: str
     read_desired: str
-    """The commit of the state's `desired` branch that the run has read."""
+    """The ID of the commit that was the tip of the state's `desired` branch when the run read it."""
     operation: str = "reconcile"
     """The command's name, as stored in the lease, the run ref and the transition commit."""
     reason: str = ""
@@ -62,7 +58,7 @@ class RunFacts(Struct, frozen=True):
     approver: Approver | None = None
     """None if the invocation has no approvals."""
     reapply: Data = {}
-    """Who forced units with --reapply, and why."""
+    """For the audit record: who forced units with --reapply, and why."""
     secret_values: Callable[[], Collection[str]] = lambda: ()
     """Returns the values of the GitHub secrets that this job knows."""
     secret_variables: Callable[[], Collection[str]] = lambda: ()
@@ -96,7 +92,8 @@ def desired_document(
     assert resolution.inputs is not None
     rendered = unit.rendered
     recorded_uid = recorded.unit.uid if recorded else None
-    # After `nyl teardown --hold`, a document without a uid remains. The new unit must not inherit its claims or names.
+    # The uid identifies an incarnation. After `nyl teardown --hold db`, the hold remains as a document without a uid.
+    # If `db` is then created again, it must not inherit that document's claims or former names.
     same_incarnation = recorded if recorded_uid else None
     identity = UnitIdentity(facts.environment, unit.name, recorded_uid or new_id(), rendered.api_version, rendered.kind)
     document = DesiredUnit(
@@ -110,29 +107,20 @@ def desired_document(
         inputs=resolution.inputs,
         provenance=resolution.provenance,
         readiness=resolution.readiness,
-        extra=recorded.extra if recorded else {},
+        extra=recorded.extra if recorded else {},  # fields written by a later nyl release, which this one preserves
         claims=same_incarnation.claims if same_incarnation else None,
         former_names=former_names(same_incarnation) if same_incarnation else (),
     )
-    if recorded is not None and _is_equivalent(recorded, document):
+    if recorded is not None and _comparable(recorded) == _comparable(document):
         # Keep the stored document. Otherwise, every commit to a producer's state would change it.
         return recorded
     return document
 
 
-def _is_equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
-    """Return whether two desired documents are equal, ignoring details that do not call for a new one.
-
-    These are the former names, the secret ranges, and in `provenance`, the commit and run that a value was read from.
-    """
-    comparable = replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
-    if comparable != document:
-        return False
-    return _without_commit_and_run(recorded.provenance) == _without_commit_and_run(document.provenance)
-
-
-def _without_commit_and_run(provenance: Mapping[str, Provenance]) -> dict[str, Provenance]:
-    return {pointer: replace(origin, observed_commit=None, run=None) for pointer, origin in provenance.items()}
+def _comparable(document: DesiredUnit) -> DesiredUnit:
+    """Clear the details that do not call for a new document, such as the run in which a producer's value was read."""
+    provenance = {key: replace(origin, observed_commit=None, run=None) for key, origin in document.provenance.items()}
+    return replace(document, provenance=provenance, former_names=(), secret_ranges={})
 
 
 def with_secret_ranges(facts: RunFacts, document: DesiredUnit) -> DesiredUnit:
@@ -200,47 +188,38 @@ def condition_checkpoint(
     now: Instant,
     work: Work = Work.EXECUTION,
 ) -> Checkpoint:
-    """Return the checkpoint of failed or uncertain work.
-
-    From `recorded`, it keeps the receipt, the claims, a teardown's progress, and any record that a person changed
-    the unit with `nyl exec` (`repair_of`, which is unrelated to drift repairs).
-    """
+    """Return the checkpoint of failed or uncertain work. `recorded` is the unit's previous observed document."""
     condition = _condition(facts, document, outcome, now, work)
     receipt = recorded.receipt if recorded else None
-    teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None
+    teardown_progress = recorded.teardown if recorded and work is Work.TEARDOWN else None
+    manual_change = repair_of(recorded)  # set if a person has changed the unit with `nyl exec`
     claims = recorded.claims if recorded else {}
-    observed = ObservedUnit(document.unit, receipt, condition, teardown, repair_of(recorded), claims=claims)
-    # `effects` is set only for an uncertain unit, because a driver that returns `Failed` had no unreported effects.
-    return Checkpoint(observed, effects=not isinstance(outcome, Failed), work=work)
+    observed = ObservedUnit(document.unit, receipt, condition, teardown_progress, manual_change, claims=claims)
+    has_unknown_effects = isinstance(outcome, Uncertain)
+    return Checkpoint(observed, effects=has_unknown_effects, work=work)
 
 
 def _condition(
     facts: RunFacts, document: DesiredUnit, outcome: Failed | Uncertain, now: Instant, work: Work
 ) -> Condition:
+    condition = partial(Condition, run=facts.run, since=now, execution_key=document.execution_key, work=work)
     if isinstance(outcome, Failed):
-        return Condition(
+        execution_had_no_effect = work is Work.EXECUTION and not outcome.started
+        return condition(
             state=ConditionState.FAILED,
-            run=facts.run,
-            since=now,
             reason=outcome.message,
-            execution_key=document.execution_key,
             category=str(outcome.category),
             retryable=outcome.retryable,
-            work=work,
-            unstarted=not outcome.started and work is Work.EXECUTION,
+            unstarted=execution_had_no_effect,
         )
-    return Condition(
+    # An uncertain outcome has a category only if a retry would do harm, as when Terraform could not save its state.
+    is_unsafe_to_retry = outcome.category is not None
+    return condition(
         state=ConditionState.UNCERTAIN,
-        run=facts.run,
-        since=now,
         reason=outcome.reason,
-        execution_key=document.execution_key,
         category=str(outcome.category) if outcome.category else None,
         retryable=False,
-        work=work,
-        unstarted=False,
-        # An uncertain outcome has a category only if the unit must wait for a person before any retry.
-        needs_operator=outcome.category is not None,
+        needs_operator=is_unsafe_to_retry,
     )
 
 

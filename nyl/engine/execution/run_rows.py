@@ -1,4 +1,8 @@
-"""Build the rows of a finished run."""
+"""Build a unit's *row*, a `UnitReport`, in the report of a finished run.
+
+Suppose that `db` fails and blocks `app`. `reconcile_row` describes `db` from its outcome, and `app` from its status.
+Each row has a one-word `verdict`, and a `stop` that says why the unit did not succeed and what would let it continue.
+"""
 
 from collections.abc import Sequence
 
@@ -15,7 +19,6 @@ from nyl.engine.execution.unit_reports import (
     reason_or_pending_work,
     reconcile_recovers,
     uncertain_stop,
-    with_failure_fields,
 )
 from nyl.engine.model.results import Result, UnitReport
 from nyl.engine.model.stops import Cause, Stop
@@ -26,17 +29,6 @@ from nyl.engine.rules.ledger import Ledger
 from nyl.state.model.documents import ConditionState, ObservedUnit
 from nyl.units.outcomes import Failed, Succeeded, Uncertain
 
-_RESULTS_WITHOUT_EXECUTION = {
-    DecisionStatus.CURRENT: Result.CURRENT,
-    DecisionStatus.READY: Result.BLOCKED,  # it has work, but this run did not start it
-    DecisionStatus.BLOCKED: Result.BLOCKED,
-    DecisionStatus.FAILED: Result.FAILED,
-    DecisionStatus.UNCERTAIN: Result.UNCERTAIN,
-    DecisionStatus.HELD: Result.HELD,
-    DecisionStatus.DRIFTED: Result.DRIFTED,
-    DecisionStatus.AWAITING_APPROVAL: Result.AWAITING_APPROVAL,
-}
-
 
 class RunEnd(Struct, frozen=True):
     """The facts about a finished run that one unit's row needs."""
@@ -46,39 +38,40 @@ class RunEnd(Struct, frozen=True):
     """Whether the unit did not start only because the run stopped."""
 
 
-def run_verdict(
+def reconcile_row(
     unit: CheckedUnit, resolution: Resolution, outcome: RunOutcome, ledger: Ledger, end: RunEnd
 ) -> UnitReport:
     """Report a unit's result in a reconcile. `outcome` is the whole run's."""
     ended = outcome.ended.get(unit.name)
     if ended is not None:
-        return _executed_report(unit, resolution, ledger, ended)
-    report = _unexecuted_report(unit, resolution, ledger, end.source_commit)
+        return _executed_row(unit, resolution, ledger, ended)
+    row = _unexecuted_row(unit, resolution, ledger, end.source_commit)
     if end.unstarted:
         detail = why_not_started(outcome) or resolution.decision.reason
-        report = replace(report, detail=detail, stop=Stop(Cause.RUN_STOPPED, detail, lifted_by=PLAIN_RECONCILE))
-    if unit.name in ledger.takeover.touched:  # importing a dead run has changed the unit's records
-        report = _with_dead_run_result(report, resolution.status, ledger)
-    return with_stopped_plan(report, ledger)
+        row = replace(row, detail=detail, stop=Stop(Cause.RUN_STOPPED, detail, lifted_by=PLAIN_RECONCILE))
+    was_changed_by_dead_run = unit.name in ledger.takeover.touched
+    if was_changed_by_dead_run:
+        row = _with_dead_run_result(row, resolution.status, ledger)
+    return with_stopped_plan(row, ledger)
 
 
-def _executed_report(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, ended: Ended) -> UnitReport:
+def _executed_row(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, ended: Ended) -> UnitReport:
     """Report a unit that this run executed or inspected."""
-    report = finished_report(ended, unit.rendered.kind, recovers=reconcile_recovers(unit, resolution))
-    report = replace(report, execution_key=ended.started.document.execution_key, location=unit.rendered.location)
+    row = finished_row(ended, unit.rendered.kind, recovers=reconcile_recovers(unit, resolution))
+    row = replace(row, execution_key=ended.started.document.execution_key, location=unit.rendered.location)
     if not isinstance(ended.outcome, Succeeded):
         # The receipt's outputs are those of an earlier execution.
-        return report
-    return replace(report, outputs=public_outputs(unit, ledger.observed_of(unit.name)))
+        return row
+    return replace(row, outputs=public_outputs(unit, ledger.observed_of(unit.name)))
 
 
-def finished_report(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
+def finished_row(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
     """Report an execution or teardown that finished in this run.
 
     Set `recovers` if the next reconcile would resolve an uncertain outcome itself, without `nyl recover`.
     """
     outcome = ended.outcome
-    report = UnitReport(
+    row = UnitReport(
         ended.unit,
         kind,
         ended.result,
@@ -88,39 +81,41 @@ def finished_report(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
         changed=ended.started.changed,
     )
     if isinstance(outcome, Succeeded):
-        return replace(report, tool_warnings=outcome.warnings)
+        return replace(row, tool_warnings=outcome.warnings)
     if isinstance(outcome, Failed):
         return replace(
-            report,
+            row,
             category=str(outcome.category),
             retryable=outcome.retryable,
             tool_error=outcome.detail,
             stop=failure_stop(ended.error, outcome.category, retryable=outcome.retryable),
         )
     if isinstance(outcome, Uncertain) and outcome.category:
-        # An uncertain outcome has a category only for `_UNSAFE_TO_RETRY`. The stop keeps it, to choose the fix.
-        return replace(report, stop=with_category(Stop(Cause.UNCERTAIN, ended.error), outcome.category))
+        # A category marks a retry as unsafe, as when Terraform could not save its state. It determines the fix.
+        return replace(row, stop=with_category(Stop(Cause.UNCERTAIN, ended.error), outcome.category))
     if ended.result is Result.UNCERTAIN:
-        return replace(report, stop=uncertain_stop(ended.error, recovers=recovers))
+        return replace(row, stop=uncertain_stop(ended.error, recovers=recovers))
     if ended.result is Result.TEARING_DOWN:
-        return replace(report, stop=Stop(Cause.TEARDOWN_WAIT, ended.error))
-    return report
+        return replace(row, stop=Stop(Cause.TEARDOWN_WAIT, ended.error))
+    return row
 
 
-def _unexecuted_report(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, source_commit: str) -> UnitReport:
+def _unexecuted_row(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, source_commit: str) -> UnitReport:
     status = resolution.status
     observed = ledger.observed_of(unit.name)
     condition = observed.condition if observed else None
-    report = base_row(unit, resolution, ledger, _RESULTS_WITHOUT_EXECUTION[status])
-    report = replace(report, detail=reason_or_pending_work(unit, resolution, ledger, source_commit))
+    # A ready unit has work that this run did not start.
+    verdict = Result.BLOCKED if status is DecisionStatus.READY else Result[status.name]
+    row = base_row(unit, resolution, ledger, verdict)
+    row = replace(row, detail=reason_or_pending_work(unit, resolution, ledger, source_commit))
     if status in (DecisionStatus.CURRENT, DecisionStatus.DRIFTED):
-        return replace(report, outputs=public_outputs(unit, observed))
+        return replace(row, outputs=public_outputs(unit, observed))
     if status is DecisionStatus.FAILED and condition is not None:
-        return with_failure_fields(report, condition)
+        return replace(row, category=condition.category, retryable=condition.retryable)
     if status is DecisionStatus.AWAITING_APPROVAL and is_uncertain(observed):
         # The exit code of a pending approval would hide that an earlier execution has unknown effects.
-        return replace(report, exit=Exit.UNCERTAIN)
-    return report
+        return replace(row, exit=Exit.UNCERTAIN)
+    return row
 
 
 def why_not_started(outcome: RunOutcome) -> str:
@@ -136,35 +131,31 @@ def why_not_started(outcome: RunOutcome) -> str:
     return ""
 
 
-def _with_dead_run_result(report: UnitReport, status: DecisionStatus, ledger: Ledger) -> UnitReport:
+def _with_dead_run_result(row: UnitReport, status: DecisionStatus, ledger: Ledger) -> UnitReport:
     """Show the receipt or condition that a dead run left, if the unit is current or ready."""
     if status not in (DecisionStatus.CURRENT, DecisionStatus.READY):
-        return report
-    observed = ledger.observed_of(report.unit)
-    # `takeover.imported` has the units whose receipt comes from a dead run.
-    is_imported = status is DecisionStatus.CURRENT and report.unit in ledger.takeover.imported
-    result = _dead_run_verdict(observed, otherwise=_RESULTS_WITHOUT_EXECUTION[status], imported=is_imported)
-    report = replace(report, verdict=result)
+        return row
+    observed = ledger.observed_of(row.unit)
+    has_imported_receipt = status is DecisionStatus.CURRENT and row.unit in ledger.takeover.imported
+    if verdict := _dead_run_verdict(observed, imported=has_imported_receipt):
+        row = replace(row, verdict=verdict)
     condition = observed.condition if observed else None
     if condition is None:
-        return report
-    report = with_failure_fields(report, condition)
+        return row
+    row = replace(row, category=condition.category, retryable=condition.retryable)
     # The unit is ready despite its condition, so the next reconcile runs it without `nyl recover`.
-    return replace(report, detail=condition.reason, stop=condition_stop(condition, recovers=True))
+    return replace(row, detail=condition.reason, stop=condition_stop(condition, recovers=True))
 
 
-def imported_report(
+def imported_row(
     name: str, kind: str, observed: ObservedUnit | None, otherwise: Result, *, imported: bool
 ) -> UnitReport:
     """Report a unit that a dead run changed and that did not run again.
 
-    The verdict is the first of these that applies:
-
-    1. FAILED or UNCERTAIN, if the unit has a condition.
-    2. IMPORTED, if `imported` says that its receipt comes from the dead run.
-    3. The caller's fallback `otherwise`, such as PENDING_TEARDOWN.
+    `imported` says that the unit's receipt comes from the dead run. `otherwise` is the verdict for a unit with neither
+    such a receipt nor a condition, such as PENDING_TEARDOWN.
     """
-    result = _dead_run_verdict(observed, otherwise, imported=imported)
+    result = _dead_run_verdict(observed, imported=imported) or otherwise
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
     if condition is not None:
@@ -176,33 +167,31 @@ def imported_report(
             category=condition.category,
             retryable=condition.retryable,
             run=condition.run,
-            stop=condition_stop(condition, recovers=False),
+            stop=condition_stop(condition, recovers=False),  # the unit's recovery policy is not known here
         )
     if imported and receipt is not None:
         return UnitReport(name, kind, result, execution_key=receipt.execution_key, run=receipt.run)
     return UnitReport(name, kind, result)
 
 
-def _dead_run_verdict(observed: ObservedUnit | None, otherwise: Result, *, imported: bool) -> Result:
+def _dead_run_verdict(observed: ObservedUnit | None, *, imported: bool) -> Result | None:
     if observed is not None and observed.condition is not None:
         return Result.UNCERTAIN if observed.condition.state is ConditionState.UNCERTAIN else Result.FAILED
-    return Result.IMPORTED if imported else otherwise
+    return Result.IMPORTED if imported else None
 
 
-def with_stopped_plan(report: UnitReport, ledger: Ledger) -> UnitReport:
-    """If this run planned a unit but was not allowed to apply the plan, add that plan to the unit's row.
-
-    If the driver found an unapproved change, only the digest is known, from `ledger.replanned`. If nyl itself stopped
-    the plan, `ledger.stopped` also has the reason, and normally the whole plan.
-    """
-    stopped_plan = ledger.stopped.get(report.unit)
-    plan = stopped_plan.planned if stopped_plan is not None else None
-    if plan:
-        report = replace(report, changes=plan.text, change_sections=plan.sections)
-        report = replace(report, resources=plan.resources, destructions=plan.destructions)
-    if stopped_plan and report.stop:
-        report = replace(report, stop=stopped_plan.with_outline(report.stop))
-    return replace(report, change_digest=ledger.replanned.get(report.unit))
+def with_stopped_plan(row: UnitReport, ledger: Ledger) -> UnitReport:
+    """If this run planned a unit but was not allowed to apply the plan, add that plan to the unit's row."""
+    row = replace(row, change_digest=ledger.replanned.get(row.unit))
+    stopped = ledger.stopped.get(row.unit)
+    if stopped is None:  # also if the driver itself found an unapproved change, because it reports only the digest
+        return row
+    if plan := stopped.planned:
+        row = replace(row, changes=plan.text, change_sections=plan.sections)
+        row = replace(row, resources=plan.resources, destructions=plan.destructions)
+    if row.stop:  # add the outline's digest, so that the report can offer to approve the outline
+        row = replace(row, stop=stopped.with_outline(row.stop))
+    return row
 
 
 def unit_order(dispatched: Sequence[str], order: Sequence[str]) -> tuple[str, ...]:

@@ -3,26 +3,19 @@
 Suppose that `app` depends on `db`. When `db` finishes, one push to the run ref saves its result and the start record of
 `app`. `app` starts only after that push succeeds. Results that arrive during a push share the next one.
 
+An *agenda* supplies the work, such as executions or teardowns, and decides which units are ready. That decision may
+need a slow *evaluation*, such as the `fingerprint` program of `app`. It runs in a slot too, so it never delays a push.
+
 Each push also reads new holds. So that a unit does not miss a hold while it waits for a slot, its start is recorded
-only once the slot is free. Deciding whether `app` must run may need a slow *evaluation*, such as its `fingerprint`
-program. That runs in a slot too, so that it never delays a push.
-
-`Scheduler.run` asks its `agenda` which units are ready, and what their results unblock. A *wave* runs the ready units
-and all that they unblock, on the threads of a `Dispatcher`. `_run_until_done` repeats four steps for it:
-
-1. `_collect` takes the finished results. A cancellation or an expired lease stops the wave.
-2. `_queue_unblocked` queues the consumers that waited only for those units.
-3. The queued units get the free slots.
-4. `_push_and_start` pushes the results and the start records, and then starts the units.
-
-A start record whose unit does not start after all is *revoked*: the next push removes it. That happens if the wave
-stops, if a hold arrives with the push, or if the unit's plan turns out to need an approval.
+only once the slot is free. A start record whose unit does not start after all is *revoked*: the next push removes it.
+That happens if the run stops, if the unit is held, or if its plan turns out to need an approval.
 """
 
 import heapq
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
+from functools import partial
 
 from nyl.core.clock import Clock, Instant
 from nyl.core.diagnostics import NylError
@@ -43,9 +36,9 @@ from nyl.units.outcomes import AwaitingApproval, Waiting
 
 @dataclass
 class _Wave:
-    """The progress of one wave. Units get their slots in the order of their *depth*, and then of their names.
+    """A *wave* runs the ready units and those that they unblock, until no unit is running or waiting for a slot.
 
-    The depth is 0 for a unit that is ready from the start, 1 for a unit that such a unit unblocks, and so on.
+    Slots are assigned by *depth*, and then by name. `db` is ready from the start and has depth 0, and `app` has 1.
     """
 
     agenda: Agenda
@@ -60,7 +53,7 @@ class _Wave:
     """Whether the wave starts no more units. The running ones still finish, and their results are pushed."""
 
     def enqueue(self, names: Iterable[str], depth: int = 0) -> None:
-        """Add units to the queue. A unit that returns to it keeps its position."""
+        """Add units to the queue. A unit that returns to it, as after its evaluation, keeps its depth."""
         for name in names:
             first_depth = self.depths.setdefault(name, depth)
             heapq.heappush(self.waiting, (first_depth, name))
@@ -109,7 +102,11 @@ class Scheduler:
         self.outcome = RunOutcome()
 
     def run(self, agenda: Agenda) -> RunOutcome:
-        """Run units until none is ready or the run stops."""
+        """Run waves until no unit is ready or the run stops.
+
+        One wave may not be enough, because an agenda can postpone a decision until no unit is running. For example, it
+        may first have to fetch a unit's files.
+        """
         finished = self.outcome.ended  # grows as units finish
         while not self._run_must_stop:
             ready = agenda.ready(finished)
@@ -120,11 +117,27 @@ class Scheduler:
             wave = self._run_wave(agenda, ready)
             all_results_pushed = not self.outcome.unrecorded  # otherwise a push has failed, which ends the run
             if all_results_pushed:
-                # Decide again on the wave's units, the newly held ones and their consumers. This can make more units
-                # ready, because an agenda may leave some for the next wave, as it does with inspections.
+                # Let the agenda decide again on the wave's units, the newly held ones and their consumers.
                 wave_units = wave.depths.keys()
                 agenda.renew([*wave_units, *agenda.ledger.holds])
         return self.outcome
+
+    def extend_lease(self, timeout: timedelta, ledger: Ledger) -> bool:
+        """Extend the lease for work that has no effects and so no start record. Return whether it may start."""
+        self.outcome.cancelled = self._cancellation.cancelled
+        if self._run_must_stop:
+            return False
+        # This covers the work itself, and deciding on the units afterwards.
+        deadline = self._clock.now() + timeout + self._resolution_timeout + self._grace
+        return self._send_batch(Batch(checkpoints={}, starting={}, deadline=deadline), ledger)
+
+    @property
+    def _run_must_stop(self) -> bool:
+        outcome = self.outcome
+        has_failed_fast = outcome.stopped_by is not None
+        has_failed_push = outcome.interruption is not None
+        lease_has_expired = outcome.expired
+        return outcome.cancelled or has_failed_fast or has_failed_push or lease_has_expired
 
     def _run_wave(self, agenda: Agenda, ready: Iterable[str]) -> _Wave:
         with Dispatcher(self._concurrency, self._clock, self._listener) as dispatcher:
@@ -139,35 +152,20 @@ class Scheduler:
                 raise
         return wave
 
-    def extend_lease(self, timeout: timedelta, ledger: Ledger) -> bool:
-        """Extend the lease for work that has no effects and so no start record. Return whether it may start."""
-        self.outcome.cancelled = self._cancellation.cancelled
-        if self._run_must_stop:
-            return False
-        # This covers the work itself, and deciding on the units afterwards.
-        deadline = self._clock.now() + timeout + self._resolution_timeout + self._grace
-        return self._send_batch(Batch(checkpoints={}, starting={}, deadline=deadline), ledger)
-
-    @property
-    def _run_must_stop(self) -> bool:
-        outcome = self.outcome
-        was_told_to_stop = outcome.cancelled or outcome.stopped_by is not None
-        cannot_record = outcome.expired or outcome.interruption is not None
-        return was_told_to_stop or cannot_record
-
     def _run_until_done(self, wave: _Wave) -> None:
+        """Collect results, queue the units that they unblock, and fill the free slots, until the wave has no work."""
         while wave.waiting or wave.dispatcher.pending or self._has_unpushed_changes:
             finished = self._collect(wave)
             self._stop_wave_if_needed(wave)
             for name in finished:
-                self._queue_unblocked(name, wave)
+                self._decide_and_queue(name, wave)
             dequeued: list[str] = []
             while self._can_dequeue(wave, reserved_slots=len(dequeued)):
                 dequeued.append(wave.dequeue())
             self._push_and_start(dequeued, wave)
 
     def _collect(self, wave: _Wave) -> list[str]:
-        """Add the finished units' results to the ledger and return their names. Wait for one if otherwise idle."""
+        """Record new results, and return the units that have finished or been evaluated. Wait for one if idle."""
         has_work = self._has_unpushed_changes or self._can_dequeue(wave)
         results = wave.dispatcher.ended(self._cancellation, wait=not has_work, linger=self._batching.linger)
         for result in results:
@@ -181,15 +179,19 @@ class Scheduler:
                     raise result.error
         return [result.unit for result in results]
 
-    def _queue_unblocked(self, name: str, wave: _Wave) -> None:
-        """Queue the units that waited only for `name`."""
+    def _decide_and_queue(self, name: str, wave: _Wave) -> None:
+        """Have the agenda decide again on a unit and on the consumers that waited only for it. Queue those with work.
+
+        After `db` has finished, this queues `app` or its evaluation. After that evaluation, it queues `app` itself.
+        """
         if wave.stopped:
             return
         unblocked = wave.agenda.advance(name)
-        wave.evaluations |= unblocked.deferred
+        evaluations = unblocked.deferred
+        wave.evaluations |= evaluations
         ready = (unit for unit in unblocked.ready if unit not in self.outcome.ended)
-        wave.enqueue([*ready, *unblocked.deferred], wave.depths[name] + 1)
-        if unblocked.stops:
+        wave.enqueue([*ready, *evaluations], wave.depths[name] + 1)
+        if unblocked.stops:  # a unit awaits approval under --fail-fast
             self._stop_wave(wave)
 
     def _can_dequeue(self, wave: _Wave, reserved_slots: int = 0) -> bool:
@@ -211,7 +213,7 @@ class Scheduler:
     def _stop_wave(self, wave: _Wave) -> None:
         wave.stopped = True
         wave.waiting.clear()
-        withdrawn = wave.dispatcher.withdraw()
+        withdrawn = wave.dispatcher.withdraw()  # the units that were given a slot, but have not begun to run
         for name in withdrawn.difference(wave.evaluations):  # an evaluation has no start record
             self._undo_start(name, wave.agenda)
 
@@ -252,6 +254,7 @@ class Scheduler:
 
     def _push_and_start(self, names: Collection[str], wave: _Wave) -> None:
         """Push the new results with the start records of `names`, and then start or evaluate each unit."""
+        # `begin` only prepares a unit: it returns the start record, and the function that `_start` runs later.
         starting = {name: wave.agenda.begin(name) for name in names if name not in wave.evaluations}
         to_evaluate = [name for name in names if name not in starting]
         if not self._push_if_needed(starting, to_evaluate, wave):
@@ -281,42 +284,30 @@ class Scheduler:
         return self._push_records(starting, latest_end + self._grace, wave)
 
     def _start_unless_prevented(self, name: str, started: Started, wave: _Wave) -> None:
-        """Start a unit, unless the run has stopped or the push has brought a hold for it."""
+        """Start a unit, unless the wave has stopped or the unit is held. A held unit may still unblock consumers."""
         ledger = wave.agenda.ledger
-        is_prevented = wave.stopped or ledger.is_held(name)
-        if not is_prevented:
-            self._start(started, wave)
-            return
-        # Only a start record that was pushed needs revoking. `ledger.holds` has the holds that `nyl hold` sent to this
-        # run, and the push itself omits the records of those units. It does write the record if the run has stopped,
-        # if the hold is already in nyl's state, or if the hold was sent under the unit's former name.
-        has_start_record = name not in ledger.holds
-        if has_start_record:
+        if name in ledger.holds:
+            # `nyl hold` has sent this run a hold for the unit. The push saw it, and left out the start record.
+            self._decide_and_queue(name, wave)
+        elif wave.stopped or ledger.is_held(name):
+            # The push wrote the start record. It does not see a hold in nyl's state or under the unit's former name.
             self._revoke_start_record(name)
-        # Unless the run has stopped, the agenda now decides on the held unit and its consumers.
-        self._queue_unblocked(name, wave)
+            self._decide_and_queue(name, wave)
+        else:
+            self._start(started, wave)
 
     def _push_records(self, starting: Mapping[str, Started], deadline: Instant, wave: _Wave) -> bool:
         """Push the unrecorded results with new start records, read new holds, and return whether it succeeded."""
         records = {name: started.document for name, started in starting.items()}
         approvals = approvals_of(self.facts, {name: started.decision for name, started in starting.items()})
-        revoked = frozenset(self._revoked_start_records)
-        uncollected = wave.dispatcher.succeeded
-
-        def take_late_results() -> dict[str, Checkpoint]:
-            # Units can succeed while the session retries this push. It then calls this function, and saves the results
-            # locally in case the job is killed. `pop` keeps it from saving one twice, but `_collect` still gets each.
-            names = list(uncollected)  # a copy, because slot threads add entries
-            return {name: wave.agenda.checkpoint(uncollected.pop(name)) for name in names}
-
         batch = Batch(
             checkpoints=dict(self.outcome.unrecorded),
             starting=records,
             deadline=deadline,
-            withdrawn=revoked,
+            withdrawn=frozenset(self._revoked_start_records),
             approvals=approvals,
             shortens=True,  # the deadline may move closer, so that a killed job blocks other runs for less time
-            later=take_late_results,
+            later=partial(_take_new_successes, wave),
         )
         self._has_unpushed_changes = False
         if not self._send_batch(batch, wave.agenda.ledger):
@@ -328,7 +319,7 @@ class Scheduler:
         return True
 
     def _send_batch(self, batch: Batch, ledger: Ledger) -> bool:
-        """Push a batch and add the holds that it finds to the ledger. The first error interrupts the run."""
+        """Push a batch and add the holds that it finds to the ledger. If that fails, stop the run."""
         before = self._clock.monotonic()
         try:
             holds = self._session.checkpoint(batch)
@@ -347,6 +338,16 @@ class Scheduler:
         self._replaced_documents[name] = desired.get(name)
         desired[name] = started.document
         wave.dispatcher.start(started)
+
+
+def _take_new_successes(wave: _Wave) -> dict[str, Checkpoint]:
+    """Return the checkpoints of the units that have succeeded since the last call, and are not collected yet.
+
+    The session calls this while it retries a push during an outage, and saves them locally in case the job is killed.
+    """
+    successes = wave.dispatcher.succeeded  # separate from the results that `_collect` reads
+    names = list(successes)  # a copy, because slot threads add entries
+    return {name: wave.agenda.checkpoint(successes.pop(name)) for name in names}
 
 
 def _teardown_continues(ended: Ended, before: ObservedUnit | None) -> bool:

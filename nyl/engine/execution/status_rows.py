@@ -1,16 +1,14 @@
-"""Build the rows of `nyl status`."""
+"""Build a unit's row in the report of `nyl status`.
+
+A unit's `Resolution` says what the next reconcile would do, but a status must also show what went wrong. If `db` has
+failed and may be retried, its resolution is READY, while its row shows the `UnitState` FAILED and the error.
+"""
 
 from collections.abc import Mapping
 
 from nyl.core.sentences import Clauses, clauses_of
 from nyl.core.structs import replace
-from nyl.engine.execution.unit_reports import (
-    base_row,
-    condition_stop,
-    describe_pending_work,
-    public_outputs,
-    with_failure_fields,
-)
+from nyl.engine.execution.unit_reports import base_row, condition_stop, describe_pending_work, public_outputs
 from nyl.engine.model.results import AttestationReport, UnitReport, UnitState
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.resolution.resolver import Resolution
@@ -21,22 +19,11 @@ from nyl.engine.rules.exec_repairs import describe_repair, repair_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.state.model.documents import ConditionState, ObservedUnit
 
-_STATES = {
-    DecisionStatus.CURRENT: UnitState.CURRENT,
-    DecisionStatus.READY: UnitState.READY,
-    DecisionStatus.BLOCKED: UnitState.BLOCKED,
-    DecisionStatus.FAILED: UnitState.FAILED,
-    DecisionStatus.UNCERTAIN: UnitState.UNCERTAIN,
-    DecisionStatus.HELD: UnitState.HELD,
-    DecisionStatus.DRIFTED: UnitState.DRIFTED,
-    DecisionStatus.AWAITING_APPROVAL: UnitState.AWAITING_APPROVAL,
-}
 
-
-def status_verdict(
+def status_row(
     unit: CheckedUnit, resolution: Resolution, ledger: Ledger, running: Mapping[str, str], source_commit: str
 ) -> UnitReport:
-    """Report a unit's status. `running` maps executing units to their run ID."""
+    """Return a unit's row. `running` maps executing units to their run ID."""
     observed = ledger.observed_of(unit.name)
     condition = observed.condition if observed else None
     state = UnitState.RUNNING if unit.name in running else _state_of(resolution, observed)
@@ -44,22 +31,22 @@ def status_verdict(
         detail = describe_pending_work(unit, resolution, ledger, source_commit)
     else:
         detail = _status_detail(resolution, observed, state)
-    report = base_row(unit, resolution, ledger, state)
-    report = replace(
-        report,
+    row = base_row(unit, resolution, ledger, state)
+    row = replace(
+        row,
         detail=detail,
         outputs=public_outputs(unit, observed),
         receipt=_receipt_status(unit.name, resolution, ledger),
         health=health_of(observed, ledger.snapshot),
         attestations=_status_attestations(unit, ledger),
-        run=running.get(unit.name) or report.run,
+        run=running.get(unit.name) or row.run,
     )
     if condition is None or state not in (UnitState.FAILED, UnitState.UNCERTAIN):
-        return report
+        return row
     if state is UnitState.FAILED:
-        report = with_failure_fields(report, condition)
+        row = replace(row, category=condition.category, retryable=condition.retryable)
     # If the row has no stop yet, the next reconcile retries the unit. Add a stop anyway, to explain the failure.
-    return replace(report, stop=report.stop or condition_stop(condition, recovers=True))
+    return replace(row, stop=row.stop or condition_stop(condition, recovers=True))
 
 
 def _state_of(resolution: Resolution, observed: ObservedUnit | None) -> UnitState:
@@ -73,7 +60,7 @@ def _state_of(resolution: Resolution, observed: ObservedUnit | None) -> UnitStat
         return UnitState.FAILED
     if resolution.decision.drifted and status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
         return UnitState.DRIFTED
-    return _STATES[status]
+    return UnitState[status.name]  # the state with the same name
 
 
 def _status_detail(resolution: Resolution, observed: ObservedUnit | None, state: UnitState) -> str:
@@ -93,28 +80,21 @@ def _status_reason(resolution: Resolution, observed: ObservedUnit | None, state:
     """Adapt a reconcile's reason for the unit to `nyl status`. Return "" if the state needs no explanation."""
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
-    failure = condition if state is UnitState.FAILED else None
-    if failure is not None and failure.retryable:
-        return f"{failure.reason}; the next reconcile retries it"
+    if state is UnitState.FAILED and condition is not None and condition.retryable:
+        return f"{condition.reason}; the next reconcile retries it"
     failed_with_other_inputs = condition is not None and condition.execution_key != resolution.key
     if state is UnitState.AWAITING_APPROVAL and failed_with_other_inputs:
-        return _with_earlier_error(resolution.decision.reason)
+        # The first clause would be printed as "its inputs changed after the last execution failed". People look for the
+        # error in a status, so `str` selects its long form, "the last execution failed and may be retried: ERROR".
+        retry_clause, *others = clauses_of(resolution.decision.reason)
+        return Clauses(str(retry_clause), *others)
     has_never_run = receipt is None and condition is None
     if state is UnitState.READY and has_never_run:
         return ""
-    # The state lacks the results and approvals of a live run. A running unit may therefore seem blocked or unapproved.
+    # Until a run ends, nyl's state lacks its results and approvals, so a running unit may seem blocked or unapproved.
     if state is UnitState.RUNNING and resolution.status is not DecisionStatus.READY:
         return ""
     return resolution.decision.reason
-
-
-def _with_earlier_error(reason: str) -> str:
-    """Add the error to the reason of a unit that failed with other inputs, because people look for it in a status."""
-    # The reason's first clause has two wordings. Terminals show "its inputs changed after the last execution failed".
-    # Converting it to a plain `str` selects the other: "the last execution failed and may be retried: ERROR".
-    retry_clause, *others = clauses_of(reason)
-    full_wording = str(retry_clause)
-    return Clauses(full_wording, *others)
 
 
 def _receipt_status(name: str, resolution: Resolution, ledger: Ledger) -> str:
@@ -123,8 +103,9 @@ def _receipt_status(name: str, resolution: Resolution, ledger: Ledger) -> str:
         return "none"
     recorded = ledger.desired_of(name)
     recorded_key = recorded.execution_key if recorded else None
-    expected = resolution.key or recorded_key  # A unit that is blocked or not evaluated has no key.
-    if observed.receipt.execution_key == expected and not ledger.has_attempt(name):
+    expected_key = resolution.key or recorded_key  # A unit that is blocked or not evaluated has no key.
+    # An execution that started after the receipt may have changed the resources, even if the keys are equal again.
+    if observed.receipt.execution_key == expected_key and not ledger.has_attempt(name):
         return "current"
     return "outdated"
 

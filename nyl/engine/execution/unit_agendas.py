@@ -1,12 +1,11 @@
-"""The *agenda*, or scheduler's work list, that executes the ready units. The `Resolver` decides each unit's status.
+"""Give the scheduler the units to execute, and turn their outcomes into checkpoints.
 
 Suppose that `db` is ready, and that `app` depends on it. The scheduler calls the methods of `Executions` in this order:
 
 1. `ready` returns `db`. `begin` builds its start record, and the function that executes it.
 2. `checkpoint` turns its outcome into a receipt or a condition.
-3. `advance` finds that `app` is ready now. Once no unit is running, `renew` resolves the units again.
-
-A unit in `RunOutcome.ended` does not start again, so `resolve_again` deletes its entry to let it run a second time.
+3. `advance` asks the `Resolver`, which decides each unit's status, and finds that `app` is ready now.
+4. Once no unit is running, `renew` updates the status of the remaining units.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -18,7 +17,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import AnyOutcome, Ended, RunOutcome, Started, Unblocked
 from nyl.engine.execution.audit import used_approval
 from nyl.engine.execution.claims import ClaimGuard, Request
-from nyl.engine.execution.record_changes import changes_of
+from nyl.engine.execution.record_changes import input_changes_of
 from nyl.engine.execution.records import (
     RunFacts,
     condition_checkpoint,
@@ -29,7 +28,7 @@ from nyl.engine.execution.records import (
 from nyl.engine.prepare.units import CheckedUnit, is_terraform
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolution, Resolver
-from nyl.engine.rules.attempts import start_record, with_teardown_copy, without_start
+from nyl.engine.rules.attempts import with_attempts, with_teardown_copy, without_start
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.ledger import Ledger
@@ -64,9 +63,9 @@ class Executions(Struct, frozen=True):
     stops_at_waits: bool = False
     """Whether to start no more units once one awaits approval (--fail-fast)."""
     claims: ClaimGuard | None = None
-    """Checks and reserves each unit's claims, and keeps its answer in a `Request`."""
+    """`begin` requests a unit's claims here and reserves them in the start record. `checkpoint` stores the result."""
     probe: Callable[[DesiredUnit, ObservedUnit | None], Claims | Failed] | None = None
-    """For a preview: reads a new unit's Terraform state before it starts, so that it adopts no existing resources."""
+    """For a preview: reads a new unit's claims from its Terraform state, so that it adopts no existing resources."""
     is_preview: bool = False
     _replaced_documents: dict[str, DesiredUnit | None] = {}
     """Each unit's desired document from before `begin`. `checkpoint` needs it when the unit ends."""
@@ -87,7 +86,7 @@ class Executions(Struct, frozen=True):
         return count_done(self.resolver, ended)
 
     def ready(self, ended: Collection[str]) -> list[str]:
-        """Return the units that may run now, sorted by name."""
+        """Return the units that may run now, sorted by name. `ended` has those that already ran."""
         if self.stops_at_waits and self.resolver.awaiting(self.only):
             return []
         names = [name for name in self.resolver.ready(self.only) if name not in ended]
@@ -96,17 +95,17 @@ class Executions(Struct, frozen=True):
         return names
 
     def _may_run(self) -> Iterator[CheckedUnit]:
-        """Yield the selected units without a current receipt, including those that still wait for a producer."""
+        """Yield the selected units without a current (`readable`) receipt, even if they still wait for a producer."""
         for name, resolution in self.resolver.resolutions.items():
             is_selected = not self.only or name in self.only
-            has_current_receipt = resolution.decision.readable
-            if is_selected and not has_current_receipt:
+            if is_selected and not resolution.decision.readable:
                 yield self.units[name]
 
     def advance(self, name: str) -> Unblocked:
-        """Resolve a unit and the consumers that waited only for it."""
-        decisions, evaluations = self.resolver.advance(name)
-        unblocked = Unblocked(deferred=evaluations)
+        """Decide again on a unit and on the consumers that waited only for it, and return those that are ready."""
+        # If deciding on a consumer is slow, as with a `fingerprint` program, that work is left to a worker thread.
+        decisions, slow_work = self.resolver.advance(name)
+        unblocked = Unblocked(deferred=slow_work)
         for unit, decision in decisions.items():
             is_selected = self.only is None or unit in self.only
             # An uncertain unit must be inspected first, or the execution could repeat effects that were applied.
@@ -115,34 +114,37 @@ class Executions(Struct, frozen=True):
             if decision.status is DecisionStatus.READY:
                 unblocked.ready.append(unit)
             elif decision.status is DecisionStatus.AWAITING_APPROVAL:
-                unblocked.stops = self.stops_at_waits
+                unblocked.stops = self.stops_at_waits  # tells the scheduler to start no more units
         return unblocked
 
     def begin(self, name: str) -> Started:
         """Build a unit's start record, reserve its claims, and return the function that executes it."""
         unit = self.units[name]
         resolution = self.resolver.resolutions[name]
-        recorded = self.ledger.desired_of(name)
+        previous = self.ledger.desired_of(name)
         observed = self.ledger.observed_of(name)
-        self._replaced_documents[name] = recorded
+        self._replaced_documents[name] = previous
         self._producer_receipts[name] = self._receipts_of_read_states(unit, resolution)
-        document = self._start_record(unit, resolution, recorded, observed)
-        document, probe_failure = self._reserve_claims(document, recorded, observed)
+        document = self._start_record(unit, resolution, previous, observed)
+        document, probe_failure = self._reserve_claims(document, previous, observed)
         if self.is_preview and not self._is_refused(name):
             # A failed script may have created resources. Keep a copy of its spec, so that the preview can remove them.
             document = with_teardown_copy(document, observed)
         decision = resolution.decision
         # Combine the unit's approval, if any, with the run's `limit`, such as the reviewed changes of --plan.
         permission = with_approval(approval=decision.approval, limit=decision.limit)
-        reverts_manual_changes = decision.restores  # after drift or with --reapply; drivers see both as `drifted`
-        last_results = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=reverts_manual_changes)
-        changed = changes_of(unit, resolution, self.ledger)
+        # After drift or with --reapply, the decision asks the driver to revert manual changes too.
+        receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=decision.restores)
+        input_changes = input_changes_of(unit, resolution, self.ledger)
 
         def run() -> Outcome:
-            outcome = probe_failure or self.execute(unit, document, last_results, permission)
-            return _retryable_if_unstarted(outcome)
+            outcome = probe_failure or self.execute(unit, document, receipt, permission)
+            # A unit that failed before its first effect left nothing for a person to check, so the next run retries it.
+            if isinstance(outcome, Failed) and not outcome.started:
+                return replace(outcome, retryable=True)
+            return outcome
 
-        return Started(self.facts.environment, unit, document, decision, run, changed)
+        return Started(self.facts.environment, unit, document, decision, run, input_changes)
 
     def _receipts_of_read_states(self, unit: CheckedUnit, resolution: Resolution) -> list[Receipt]:
         addresses = read_producers(unit.rendered, self.facts.environment)
@@ -150,32 +152,34 @@ class Executions(Struct, frozen=True):
         return [each.receipt for each in producers if isinstance(each, ProducerReceipt)]
 
     def _start_record(
-        self, unit: CheckedUnit, resolution: Resolution, recorded: DesiredUnit | None, observed: ObservedUnit | None
+        self, unit: CheckedUnit, resolution: Resolution, previous: DesiredUnit | None, observed: ObservedUnit | None
     ) -> DesiredUnit:
         """Return the unit's desired document, with the facts that later runs need even if this run is killed."""
-        document = desired_document(self.facts, unit, resolution, recorded)
+        document = desired_document(self.facts, unit, resolution, previous)
         # Mark where the spec's values contain GitHub secrets, so that a job without those secrets can still mask them.
         document = with_secret_ranges(self.facts, document)
         # Add the last success and the attempts since, because the resources of each may exist.
-        document = start_record(document, recorded, observed)
+        document = with_attempts(document, previous, observed)
         # A rollback must not take a unit with `forwardOnly: true` behind the commit of its receipt, so add that commit.
-        previous_commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
+        previous_commit = forward_only_commit(unit.rendered.spec, previous, observed, unit.driver)
         if previous_commit is not None:
             document = replace(document, previous_commit=previous_commit)
         return document
 
     def _reserve_claims(
-        self, document: DesiredUnit, recorded: DesiredUnit | None, observed: ObservedUnit | None
+        self, document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None
     ) -> tuple[DesiredUnit, Failed | None]:
         """Return the start record with the claims that it reserves, and the failure if the probe could not read them.
 
-        A refusal is not returned. It stays in `self.claims.requests`, and the executor then fails the unit.
+        1. In a preview, `probe` reads which resources the unit's Terraform state has.
+        2. `claims.request` checks that no other unit owns the unit's resources, and keeps its answer as a `Request`.
+        3. If the claims are refused, the executor later finds that answer, and fails the unit.
         """
         probed = None
         if self.probe:
             probed = self.probe(document, observed)
         if isinstance(probed, Failed):
-            previous_claims = recorded.claims if recorded else None
+            previous_claims = previous.claims if previous else None
             return replace(document, claims=previous_claims or {}), probed
         if self.claims:
             request = self.claims.request(document, Work.EXECUTION, self.ledger, self.facts.source_commit, probed)
@@ -208,15 +212,13 @@ class Executions(Struct, frozen=True):
 
     def _receipt_or_condition(self, ended: Ended) -> Checkpoint:
         """Return a new receipt, or a condition with the previous receipt, artifacts and attestations."""
-        unit = ended.started.unit
-        document = ended.started.document
         outcome = ended.outcome
         if isinstance(outcome, Succeeded):
             return self._success(ended, outcome)
         assert isinstance(outcome, Failed | Uncertain)
-        earlier = self.ledger.results.get(unit.name)
-        recorded = self.ledger.observed_of(unit.name)
-        condition = condition_checkpoint(self.facts, document, outcome, recorded, ended.ended_at)
+        earlier = self.ledger.results.get(ended.unit)
+        observed = self.ledger.observed_of(ended.unit)
+        condition = condition_checkpoint(self.facts, ended.started.document, outcome, observed, ended.ended_at)
         if earlier is None:
             return condition
         # This checkpoint replaces an earlier one of the same run, whose artifacts are not in the state yet.
@@ -236,18 +238,21 @@ class Executions(Struct, frozen=True):
         receipt = result.observed.receipt
         assert receipt is not None
         observed = self.ledger.observed_of(name)
-        recorded = self._replaced_documents[name]
+        previous = self._replaced_documents[name]
         producers = self._producer_receipts[name]
-        receipt = with_state_changes(receipt, outcome, started.decision, recorded, observed, producers)
+        receipt = with_state_changes(receipt, outcome, started.decision, previous, observed, producers)
         return replace(result, observed=replace(result.observed, receipt=receipt))
 
     def renew(self, names: Iterable[str]) -> None:
-        """Resolve the units and their dependents again."""
+        """Decide again on the units and their consumers, with this run's results."""
         self.resolver.renew(names)
 
 
 def resolve_again(resolver: Resolver, outcome: RunOutcome, ledger: Ledger) -> None:
-    """Resolve against a newer state. Units that succeeded run again only if their execution key changed."""
+    """Decide on all units with a new `ledger`, because another writer has changed nyl's state during the run.
+
+    If `db` has succeeded, but now has another execution key, it is removed from `outcome.ended`, so that it runs again.
+    """
     resolver.rebase(ledger)
     for name, ended in list(outcome.ended.items()):
         if not isinstance(ended.outcome, Succeeded):
@@ -257,12 +262,12 @@ def resolve_again(resolver: Resolver, outcome: RunOutcome, ledger: Ledger) -> No
 
 
 def _with_claims(observed: ObservedUnit, request: Request, outcome: AnyOutcome) -> ObservedUnit:
-    """Record the result of the claims that a unit requested when it started."""
+    """Store the claims that a unit requested at `begin`, `request.wanted`, if it may have created their resources."""
     # If the claims were refused, the condition names the unit that owns the resource.
     observed = request.with_owner(observed)
     if _failed_before_effects(outcome):
         return observed
-    # A unit that fails after its driver has reported its resources may have created them, so it keeps the claims too.
+    # Even a failed unit may have created the resources, if its driver got far enough to report them.
     driver_reported_resources = request.confirmed
     if driver_reported_resources or isinstance(outcome, Succeeded):
         return replace(observed, claims=request.wanted)
@@ -273,14 +278,7 @@ def _failed_before_effects(outcome: AnyOutcome) -> bool:
     return isinstance(outcome, Failed) and not outcome.started
 
 
-def _retryable_if_unstarted(outcome: Outcome) -> Outcome:
-    """Let the next run retry a unit that failed before its first effect. It left nothing for a person to check."""
-    if isinstance(outcome, Failed) and not outcome.started:
-        return replace(outcome, retryable=True)
-    return outcome
-
-
 def count_done(resolver: Resolver, ended: Collection[str]) -> int:
-    """Return the number of finished and current units."""
+    """Count the units that need no more work, because they are current or have run."""
     current = (name for name, each in resolver.resolutions.items() if each.status is DecisionStatus.CURRENT)
     return len({*ended, *current})

@@ -3,7 +3,7 @@
 Suppose that `db` has failed, and that `app` refers to an output that does not exist:
 
 * `condition_warnings` reads the report's rows, and returns a warning with the command that retries `db`.
-* `resolution_errors` returns the error that nyl found in `app` while it decided whether that unit must run.
+* `resolution_diagnostics` returns the error that nyl found in `app` while it decided whether that unit must run.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -21,14 +21,14 @@ from nyl.engine.rules.recovery_steps import retry_command, unchanged_command
 from nyl.project.resources import EnvironmentSource
 
 
-def resolution_errors(
+def resolution_diagnostics(
     environment: str, resolutions: Mapping[str, Resolution], only: frozenset[str] | None
 ) -> tuple[Diagnostic, ...]:
-    """Return the resolution errors and attestation warnings, limited to the units in `only` if given."""
+    """Return the errors, and the warnings about skipped or blocked units, for the units in `only` if given."""
     diagnostics: list[Diagnostic] = []
     for name, resolution in resolutions.items():
         if only is None or name in only:
-            diagnostics += _resolution_diagnostics(environment, name, resolution)
+            diagnostics += _diagnostics_of(environment, name, resolution)
     return tuple(diagnostics)
 
 
@@ -37,7 +37,7 @@ def condition_warnings(
     units: Iterable[UnitReport],
     teardowns: Collection[str] = (),
     source: EnvironmentSource | None = None,
-    request: CommandLine | None = None,
+    teardown_command: CommandLine | None = None,
     *,
     is_rollback: bool = False,
 ) -> tuple[Diagnostic, ...]:
@@ -47,7 +47,7 @@ def condition_warnings(
 
     * `teardowns` lists the declared units that still have an unfinished teardown. Their fix offers to abandon it.
     * `source` is the Environment's `spec.source`.
-    * `request` is the command that continues a teardown.
+    * `teardown_command` continues a teardown.
     * `is_rollback` marks a rollback or its plan.
     """
     reports = list(units)
@@ -57,7 +57,7 @@ def condition_warnings(
     for report in reports:
         is_teardown = report.unit in teardowns
         unit_source = None if is_teardown else source  # a teardown does not run from the environment's source
-        warning = condition_warning(environment, report, unit_source, request, is_rollback=is_rollback)
+        warning = condition_warning(environment, report, unit_source, teardown_command, is_rollback=is_rollback)
         if not warning:
             continue
         if is_teardown:
@@ -66,7 +66,7 @@ def condition_warnings(
     return (*conditions, *drift_warnings(environment, reports), *approval_warnings(environment, reports))
 
 
-def _resolution_diagnostics(environment: str, unit: str, resolution: Resolution) -> Iterator[Diagnostic]:
+def _diagnostics_of(environment: str, unit: str, resolution: Resolution) -> Iterator[Diagnostic]:
     if resolution.kept_commit is not None:
         yield _forward_only_warning(environment, unit, resolution.kept_commit, awaits_retry=resolution.awaits_retry)
     yield from resolution.warnings

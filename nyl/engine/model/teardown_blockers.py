@@ -1,4 +1,4 @@
-"""Describe the consumers that prevent a teardown."""
+"""Describe the consumers that prevent a teardown, such as `prod/app` while it still uses `db`."""
 
 from collections.abc import Iterable
 
@@ -6,13 +6,10 @@ from msgspec import Struct
 
 
 class Consumer(Struct, frozen=True):
-    """A consumer that prevents the teardown of its producer, because it may still use it.
-
-    If an environment's state cannot be read, one Consumer without a `unit` stands for all of that environment's units.
-    """
+    """A consumer that prevents the teardown of its producer, because it may still use it."""
 
     unit: str | None
-    """None if the environment's state could not be read."""
+    """None if the environment's state could not be read. Any of its units may then be a consumer."""
     environment: str | None = None
     """None for the producer's own environment."""
     read_error: str = ""
@@ -21,8 +18,8 @@ class Consumer(Struct, frozen=True):
     is_tombstone_with_retain: bool = False
     """Whether the consumer is a tombstone in another environment, and was recorded with `deletionPolicy: Retain`.
 
-    No reconcile removes such a tombstone. One without Retain may be temporary: a hotfix commit can lack a unit that the
-    environment deploys again later.
+    No reconcile removes such a tombstone. Other tombstones may be temporary: if an environment deploys a hotfix commit
+    that lacks `app`, it can deploy `app` again later.
     """
     resource: str | None = None
     """The producer's resource that the consumer's files in the source commit read, if any."""

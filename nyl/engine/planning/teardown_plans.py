@@ -127,7 +127,7 @@ def _plan_environment(
     rows = [row for row in planned_deletions(deletions, leaving={}).values() if named is None or row.unit in named]
     units_to_plan = plannable_teardowns(recorded_units, deletions, rows)
     driver_plans = yield from collect_driver_plans(invocation, recorded_units, units_to_plan)
-    rows = [driver_plans.shown(row) for row in rows]
+    rows = [driver_plans.with_plan(row) for row in rows]
     if recorded_units.source_commit:  # --source was given
         rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 

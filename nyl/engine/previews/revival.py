@@ -15,7 +15,7 @@ The changes are returned as a `DraftTransition`, which the caller commits. `SCRI
 from collections.abc import Mapping, Set
 
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import for_teardown, start_record
+from nyl.engine.rules.attempts import for_teardown, with_attempts
 from nyl.engine.rules.claims import named_claims, script_claims, shared_resource
 from nyl.engine.rules.lifecycle import is_in_progress, is_requested_or_started, mark_active, without_teardown
 from nyl.engine.run.state_operations import DraftTransition
@@ -132,4 +132,4 @@ def _successor_of(document: DesiredUnit, declared: Set[str]) -> str | None:
 
 def _must_run_again(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Make the next reconcile run the unit. A start record that is newer than its receipt has that effect."""
-    return start_record(document, previous=document, observed=observed)
+    return with_attempts(document, previous=document, observed=observed)

@@ -15,7 +15,7 @@ from nyl.core.masking import combined_masker
 from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended
-from nyl.engine.execution.run_rows import finished_report, imported_report, with_stopped_plan
+from nyl.engine.execution.run_rows import finished_row, imported_row, with_stopped_plan
 from nyl.engine.execution.unit_reports import condition_stop
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
@@ -82,7 +82,7 @@ def _run_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitReport:
 def _finished_row(deletions: Deletions, ended: Ended, decision: TeardownDecision) -> UnitReport:
     # The next run repeats an interrupted teardown, unless that is unsafe. The decision's status is then UNCERTAIN.
     needs_operator = decision.status is TeardownStatus.UNCERTAIN
-    row = finished_report(ended, ended.started.document.unit.kind, recovers=not needs_operator)
+    row = finished_row(ended, ended.started.document.unit.kind, recovers=not needs_operator)
     if isinstance(ended.outcome, Removed):
         row = replace(row, detail=ended.error or ended.outcome.incomplete)
     # The failed teardown destroyed nothing, so the next run may try again without `nyl recover` or any option.
@@ -128,7 +128,7 @@ def _dead_run_row(deletions: Deletions, name: str) -> UnitReport:
     document = deletions.ledger.desired_of(name)  # None if the dead run tore the unit down
     fallback_verdict = _unfinished_result(document) if document else Result.REMOVED
     has_imported_receipt = name in deletions.ledger.takeover.imported
-    row = imported_report(name, deletions.kind_of(name), observed, fallback_verdict, imported=has_imported_receipt)
+    row = imported_row(name, deletions.kind_of(name), observed, fallback_verdict, imported=has_imported_receipt)
     if document is None and row.verdict is not Result.IMPORTED:
         row = replace(row, verdict=Result.REMOVED)  # `observed` may have a failure from before the teardown
     return replace(row, run=deletions.run_of(name))

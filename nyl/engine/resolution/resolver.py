@@ -159,7 +159,7 @@ class SourceFacts(Struct, frozen=True):
     """Unit -> the setting in the source that excludes it from runs."""
     former_units: Mapping[str, Resolution] = {}
     """The resolutions of the units that a later commit released or moved, and that have no record here."""
-    changes_record: Callable[[CheckedUnit, Resolution], bool] = lambda _unit, _resolution: True
+    would_store_document: Callable[[CheckedUnit, Resolution], bool] = lambda _unit, _resolution: True
     """Returns whether a run would rewrite a current unit's record, which then refers to the source commit."""
 
 
@@ -602,7 +602,7 @@ class Resolver:
             return False
         if self._due_retest(unit, is_unattended=True) is not None:
             return False
-        return not self._source.changes_record(unit, resolution)
+        return not self._source.would_store_document(unit, resolution)
 
     # Options, approvals and retests (step 4)
 

@@ -15,7 +15,7 @@ but both may exist. Each start record therefore has the field `attempts`, which 
 `attempts` also identifies the unit's receipt at that time, and is *void* once the unit has a newer receipt. Always read
 the field with `attempts_of`, which ignores void attempts. These functions update it:
 
-    start_record            before an execution
+    with_attempts           before an execution
     with_teardown_copy      before the execution of a preview's script
     without_start           after a failure that had no effect
     inherit_attempts        when a rename or a move merges the records of two units
@@ -177,7 +177,7 @@ def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
             yield Producer(entry["unit"], entry.get("environment"))
 
 
-def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
+def with_attempts(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document of an execution that is about to start, with its `attempts` filled in.
 
     In the module's example, `document` has bucket B and replaces `previous`, the stored document with bucket A. If the
@@ -252,7 +252,7 @@ def inherit_attempts(
     if not has_attempt(replaced, replaced_observed):
         return document, observed
     # Record the attempt as if `db` itself had started with the spec of `database`.
-    attempts = start_record(replaced, previous=document, observed=observed).attempts
+    attempts = with_attempts(replaced, previous=document, observed=observed).attempts
     document = replace(document, attempts=attempts)
     if replaced_observed is None or replaced_observed.condition is None:
         return document, observed

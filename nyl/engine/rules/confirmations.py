@@ -71,7 +71,7 @@ def confirmed_request(request: ReconcileRequest, report: Report, question: Quest
         return tuple(each for each in options if unit_option(each, environments) not in finished)
 
     # The pauses that the person has agreed to end in earlier questions stay agreed.
-    resumed_pauses = request.confirmation.resumed if request.confirmation else frozenset()
+    deployments = request.confirmation.confirmed_deployments if request.confirmation else frozenset()
     return replace(
         request,
         # --reapply would run a finished unit again.
@@ -79,7 +79,7 @@ def confirmed_request(request: ReconcileRequest, report: Report, question: Quest
         # A unit that was torn down can no longer be named in an option.
         deletions=replace(request.deletions, teardown_of=without_finished(request.deletions.teardown_of)),
         approval=_confirmed_approvals(request.approval, report, question),
-        confirmation=Confirmation(resumed=resumed_pauses.union(question.pauses.values())),
+        confirmation=Confirmation(deployments.union(question.pauses.values())),
     )
 
 

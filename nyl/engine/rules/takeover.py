@@ -23,7 +23,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import start_record, without_start, without_void_attempts
+from nyl.engine.rules.attempts import with_attempts, without_start, without_void_attempts
 from nyl.engine.rules.dead_run_entries import DeadRunEntry, inherited_entries
 from nyl.engine.rules.exec_repairs import repair_of
 from nyl.engine.rules.import_decisions import ImportDecision, ImportOutcome, decide_import
@@ -254,7 +254,7 @@ def _with_attempts_since_stored_receipt(
     """
     # `without_void_attempts` clears the attempts if they do not count from the receipt in `observed`.
     counts_from_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
-    return start_record(document, desired, observed) if counts_from_other_receipt else document
+    return with_attempts(document, desired, observed) if counts_from_other_receipt else document
 
 
 def _with_stored_hold(document: DesiredUnit | None, desired: DesiredUnit | None) -> DesiredUnit | None:

@@ -32,7 +32,7 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.execution.recreations import recreation_warnings
-from nyl.engine.execution.unit_warnings import condition_warnings, resolution_errors
+from nyl.engine.execution.unit_warnings import condition_warnings, resolution_diagnostics
 from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.checkout_upgrade import upgrade_warnings
@@ -128,7 +128,7 @@ def _resolution_errors(finished: FinishedRun) -> tuple[Diagnostic, ...]:
     only = finished.only
     if finished.leaving_only:
         only = frozenset(report.unit for report in finished.shown)
-    return resolution_errors(finished.facts.environment, finished.resolutions, only)
+    return resolution_diagnostics(finished.facts.environment, finished.resolutions, only)
 
 
 def _fail_fast_warning(environment: str, unit: str) -> Diagnostic:

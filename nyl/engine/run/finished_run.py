@@ -19,7 +19,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.attestation_reports import AttestationReports
 from nyl.engine.execution.records import RunFacts
-from nyl.engine.execution.run_rows import RunEnd, run_verdict, unit_order, why_not_started
+from nyl.engine.execution.run_rows import RunEnd, reconcile_row, unit_order, why_not_started
 from nyl.engine.execution.suspects import with_suspects
 from nyl.engine.model.results import Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
@@ -114,7 +114,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
     def _declared_row(self, name: str) -> UnitReport:
         is_unstarted = name in self._unstarted
         end = RunEnd(self.facts.source_commit, is_unstarted)
-        row = run_verdict(self.prepared.units[name], self.resolutions[name], self.outcome, self.ledger, end)
+        row = reconcile_row(self.prepared.units[name], self.resolutions[name], self.outcome, self.ledger, end)
         attestations = self._attestations.of(name)
         return replace(row, attestations=attestations) if attestations else row
 

@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from nyl.core.structs import replace
-from nyl.engine.execution.record_changes import changes_record
+from nyl.engine.execution.record_changes import would_store_document
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
@@ -92,7 +92,7 @@ def resolve_environment(
         is_diverged=forks.is_diverged,
         exclusions=_excluded_units(prepared),
         former_units=former_units,
-        changes_record=partial(changes_record, prepared, ledger),
+        would_store_document=partial(would_store_document, prepared, ledger),
     )
     resolver = Resolver(
         units,

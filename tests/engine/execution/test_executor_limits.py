@@ -1,6 +1,6 @@
 """A driver that does not confirm its plan is limited through a separate plan and its digest."""
 
-from nyl.engine.execution.plan_checks import apply_within
+from nyl.engine.execution.plan_checks import apply_after_separate_plan
 from nyl.engine.rules.ceilings import Ceiling
 from nyl.engine.rules.permissions import Permission
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange, Succeeded
@@ -16,7 +16,7 @@ def _apply(tmp_path, action, current):
         assert context.approved_digest == "checked"
         return Succeeded() if current == "checked" else AwaitingApproval(current)
 
-    return apply_within(Permission(destruction_needs_approval=True), context, lambda: planned, execute)
+    return apply_after_separate_plan(Permission(destruction_needs_approval=True), context, lambda: planned, execute)
 
 
 def test_a_checked_plan_is_applied_by_its_digest(tmp_path):
@@ -37,5 +37,7 @@ def test_a_stop_masks_a_secret_in_the_name_of_a_differing_attribute(tmp_path):
     context.mask("hunter2-token")
     updates = (ResourceChange("web", ResourceAction.UPDATE),)
     planned = Planned("text", "new", None, updates, values={"web": {"/users/hunter2-token": "2"}}, outline="outline")
-    outcome = apply_within(Permission(Ceiling("old", updates, values={})), context, lambda: planned, Succeeded)
+    outcome = apply_after_separate_plan(
+        Permission(Ceiling("old", updates, values={})), context, lambda: planned, Succeeded
+    )
     assert outcome.differing_attributes == ("web.users.***",)

@@ -7,7 +7,7 @@ import pytest
 import nyl
 from nyl.core.canonical import digest
 from nyl.core.structs import replace
-from nyl.engine.execution.record_changes import changed_without_running
+from nyl.engine.execution.record_changes import needs_new_document
 from nyl.engine.execution.records import (
     RunFacts,
     condition_checkpoint,
@@ -134,11 +134,11 @@ def test_a_condition_keeps_the_previous_receipt(outcome: Outcome) -> None:
 def test_only_recorded_parts_of_the_spec_cause_a_rewrite(spec: str, resolved: str, changed: bool) -> None:
     before = desired(spec={"x": "a"}, resolved_spec={"x": "a"})
     after = replace(before, spec={"x": spec}, resolved_spec={"x": resolved}, source_commit="0" * 40)
-    assert changed_without_running(before, after) is changed
+    assert needs_new_document(before, after) is changed
 
 
 def test_a_unit_that_is_not_recorded_did_not_change() -> None:
-    assert not changed_without_running(None, desired())
+    assert not needs_new_document(None, desired())
 
 
 def test_artifacts_are_those_of_units_that_have_some() -> None:

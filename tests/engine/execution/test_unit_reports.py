@@ -7,8 +7,8 @@ import nyl
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.engine.execution.run_rows import unit_order
-from nyl.engine.execution.status_rows import status_verdict
-from nyl.engine.execution.unit_reports import plan_verdict
+from nyl.engine.execution.status_rows import status_row
+from nyl.engine.execution.unit_reports import plan_row
 from nyl.engine.execution.unit_warnings import condition_warnings
 from nyl.engine.model.results import LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Stop
@@ -54,11 +54,11 @@ def built(known: ObservedUnit | None = None) -> Estate:
 
 
 def planned(estate: Estate) -> UnitReport:
-    return plan_verdict(estate.units["db"], estate.resolutions()["db"], estate.ledger(), S)
+    return plan_row(estate.units["db"], estate.resolutions()["db"], estate.ledger(), S)
 
 
 def status(estate: Estate, **running: str) -> UnitReport:
-    return status_verdict(estate.units["db"], estate.resolutions()["db"], estate.ledger(), running, S)
+    return status_row(estate.units["db"], estate.resolutions()["db"], estate.ledger(), running, S)
 
 
 def ran(estate: Estate, **options: Any) -> UnitReport:
@@ -94,7 +94,7 @@ def test_a_held_unit_without_an_incarnation_names_the_source_commit_that_would_c
     kept = replace(built().state.desired["db"], lifecycle=LifecycleState.HELD, hold=HOLD)
     estate = Estate(DB).record(replace(kept, unit=replace(kept.unit, uid=None)))
     assert {ran(estate).detail, planned(estate).reason, status(estate).detail} == {f"a change is pending at {S}"}
-    later = plan_verdict(estate.units["db"], estate.resolutions()["db"], estate.ledger(), DESIRED)
+    later = plan_row(estate.units["db"], estate.resolutions()["db"], estate.ledger(), DESIRED)
     assert later.reason == f"a change is pending at {S}"
 
 
@@ -175,7 +175,7 @@ def test_a_blocked_units_receipt_is_checked_against_its_desired_document() -> No
     estate = Estate(unit("db"), unit("web", "db"))
     estate.run()
     estate.declare(unit("db", command=["./new.sh"]), unit("web", "db"))
-    reported = status_verdict(estate.units["web"], estate.resolutions()["web"], estate.ledger(), {}, S)
+    reported = status_row(estate.units["web"], estate.resolutions()["web"], estate.ledger(), {}, S)
     assert (reported.verdict, reported.receipt) == (UnitState.BLOCKED, "current")
 
 

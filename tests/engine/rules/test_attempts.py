@@ -14,8 +14,8 @@ from nyl.engine.rules.attempts import (
     predates_clone_checkouts,
     predates_empty_secret_check,
     producers_of,
-    start_record,
     teardown_inputs,
+    with_attempts,
     with_known_attempts,
     with_teardown_copy,
     without_attempts,
@@ -39,9 +39,9 @@ NEVER_APPLIED = observed(condition=failed())
 NEVER_STARTED = observed(condition=UNSTARTED)
 REFUSED = observed(condition=replace(failed(), category="ownership"))
 
-FIRST = start_record(V1, None, None)
-SECOND = start_record(V2, V1, APPLIED)
-THIRD = start_record(V3, SECOND, FAILED)
+FIRST = with_attempts(V1, None, None)
+SECOND = with_attempts(V2, V1, APPLIED)
+THIRD = with_attempts(V3, SECOND, FAILED)
 UNSTARTED_FIRST = without_start(FIRST, None, None)
 UNCLAIMED = replace(V1, claims={})
 
@@ -62,7 +62,7 @@ UNCLAIMED = replace(V1, claims={})
         "update stopped before its first effect": (without_start(SECOND, V1, APPLIED), STOPPED, False, True),
         "an unstarted attempt erases no earlier one": (without_start(THIRD, SECOND, FAILED), STOPPED, True, True),
         "nor an earlier first run": (
-            without_start(start_record(V2, FIRST, NEVER_APPLIED), FIRST, NEVER_APPLIED),
+            without_start(with_attempts(V2, FIRST, NEVER_APPLIED), FIRST, NEVER_APPLIED),
             NEVER_STARTED,
             True,
             True,
@@ -103,7 +103,7 @@ def test_only_a_started_attempt_outdates_the_receipt(document, known, attempted,
         ),
         "first run failed": (FIRST, NEVER_APPLIED, "one"),
         "never started": (UNSTARTED_FIRST, NEVER_STARTED, ""),
-        "never started, then failed": (start_record(V2, UNSTARTED_FIRST, NEVER_STARTED), NEVER_APPLIED, "two"),
+        "never started, then failed": (with_attempts(V2, UNSTARTED_FIRST, NEVER_STARTED), NEVER_APPLIED, "two"),
         "switch failed": (SECOND, FAILED, "one two"),
         "two switches failed": (THIRD, FAILED, "one three two"),
         "switch succeeded": (SECOND, UPDATED, "two"),
@@ -154,7 +154,7 @@ def test_a_script_is_torn_down_with_its_last_success(document, known, teardown, 
     },
 )
 def test_a_teardown_has_the_newest_deletion_policy_and_approval(succeeded, newest):
-    leaving = replace(start_record(with_spec(V2, **newest), with_spec(V1, **succeeded), APPLIED), deletion=OMISSION)
+    leaving = replace(with_attempts(with_spec(V2, **newest), with_spec(V1, **succeeded), APPLIED), deletion=OMISSION)
     used, expected = for_teardown(leaving, FAILED), with_spec(V1, **newest).spec
     assert (used.spec, used.resolved_spec, used.deletion) == (expected, expected, OMISSION)
 
@@ -162,10 +162,10 @@ def test_a_teardown_has_the_newest_deletion_policy_and_approval(succeeded, newes
 @table(
     "document, differs",
     {
-        "another command": (start_record(with_spec(V1, command=["new"]), V1, APPLIED), False),
+        "another command": (with_attempts(with_spec(V1, command=["new"]), V1, APPLIED), False),
         "another teardown": (SECOND, True),
-        "other values": (start_record(with_spec(V1, values={"name": "new"}), V1, APPLIED), True),
-        "another env": (start_record(with_spec(V1, env={"passthrough": ["REGION"]}), V1, APPLIED), True),
+        "other values": (with_attempts(with_spec(V1, values={"name": "new"}), V1, APPLIED), True),
+        "another env": (with_attempts(with_spec(V1, env={"passthrough": ["REGION"]}), V1, APPLIED), True),
         "another teardown in an earlier attempt": (THIRD, True),
     },
 )
@@ -198,7 +198,7 @@ def test_a_new_unit_that_never_started_keeps_its_uid_but_no_claim(claims, kept):
 
 
 def test_the_last_success_does_not_nest_earlier_attempts():
-    assert last_success(start_record(V3, SECOND, UPDATED), UPDATED) == V2
+    assert last_success(with_attempts(V3, SECOND, UPDATED), UPDATED) == V2
     assert last_success(THIRD, FAILED).execution_key == KEY
 
 
@@ -252,11 +252,11 @@ def test_only_the_first_two_releases_predate_clone_checkouts(version, expected):
 
 def test_a_start_record_keeps_the_producers_that_were_resolved_for_it():
     resolved = replace(V2, attempts=FIRST.attempts)
-    assert start_record(resolved, None, None).attempts.producers == FIRST.attempts.producers
+    assert with_attempts(resolved, None, None).attempts.producers == FIRST.attempts.producers
 
 
 def test_a_version_that_never_started_leaves_no_other_teardown():
-    assert not start_record(V2, UNSTARTED_FIRST, NEVER_STARTED).attempts.other_teardown
+    assert not with_attempts(V2, UNSTARTED_FIRST, NEVER_STARTED).attempts.other_teardown
 
 
 def test_a_first_run_that_never_started_leaves_nothing():
@@ -276,7 +276,7 @@ def test_a_first_run_that_never_started_leaves_nothing():
 def test_a_script_keeps_one_version_for_each_teardown(documents, teardowns):
     recorded = None
     for document in documents:
-        recorded = with_teardown_copy(start_record(document, recorded, None), None)
+        recorded = with_teardown_copy(with_attempts(document, recorded, None), None)
     assert [each.spec["teardown"][1] for each in recorded.attempts.versions] == teardowns
 
 
@@ -308,6 +308,6 @@ def test_no_attempts_are_stored_unless_a_condition_shows_them(known):
 def test_a_state_version_is_unknown_after_an_attempt_or_a_repair():
     applied = replace(APPLIED, claims={"state": "serial 1"})
     assert applied_states(V1, applied) == {"serial 1"}
-    assert not applied_states(start_record(V2, V1, applied), applied)
+    assert not applied_states(with_attempts(V2, V1, applied), applied)
     assert not applied_states(V1, replace(applied, repair=REPAIR))
     assert not applied_states(None, None)

@@ -2,7 +2,7 @@
 
 from nyl.core.codes import Code
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import start_record, without_start
+from nyl.engine.rules.attempts import with_attempts, without_start
 from nyl.engine.rules.claim_conflicts import (
     adoption_error,
     duplicate_error,
@@ -290,7 +290,7 @@ SUCCEEDED = observed(receipt=receipt())
         "succeeded": (CLAIMS_X, SUCCEEDED, {"x": None}),
         "only attempted": (CLAIMS_X, None, {"x": ABSENT}),
         "never started": (without_start(CLAIMS_X, None, None), None, {}),
-        "attempted another claim": (start_record(CLAIMS_Y, CLAIMS_X, SUCCEEDED), SUCCEEDED, {"x": None, "y": ABSENT}),
+        "attempted another claim": (with_attempts(CLAIMS_Y, CLAIMS_X, SUCCEEDED), SUCCEEDED, {"x": None, "y": ABSENT}),
     },
 )
 def test_a_script_claims_what_it_last_applied_and_attempted(document, known, claims):

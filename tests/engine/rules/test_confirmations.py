@@ -115,7 +115,7 @@ def test_a_teardown_lists_the_units_that_it_may_destroy(planned, is_listed):
 def test_an_answer_adds_its_rollback_to_the_earlier_ones():
     first = report(pause=PAUSE, source="v3", diagnostics=(PAUSED,))
     request = replace(REQUEST, confirmation=Confirmation(frozenset({("other", "v1")})))
-    resumed = confirmed_request(request, first, find_question(first)).confirmation.resumed
+    resumed = confirmed_request(request, first, find_question(first)).confirmation.confirmed_deployments
     assert resumed == {("other", "v1"), (EARLIER, "v3")}
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import has_attempt, last_success, producers_of, start_record
+from nyl.engine.rules.attempts import has_attempt, last_success, producers_of, with_attempts
 from nyl.engine.rules.dead_run_entries import DeadRunCause, DeadRunEntry, inherited_entries
 from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.import_decisions import ImportDecision, ImportOutcome, decide_import, runs_needed
@@ -200,7 +200,7 @@ def test_nothing_is_needed_for_a_unit_that_is_deleted() -> None:
 
 
 V1, APPLIED = with_spec(desired(), dependsOn=["one"]), COMPLETED.observed
-V2 = start_record(with_spec(desired(key=OTHER_KEY), dependsOn=["two"]), V1, APPLIED)
+V2 = with_attempts(with_spec(desired(key=OTHER_KEY), dependsOn=["two"]), V1, APPLIED)
 FAILED = checkpoint(replace(APPLIED, condition=failed(retryable=True, key=OTHER_KEY)))
 STOPPED = checkpoint(replace(APPLIED, condition=UNSTARTED))
 UPDATED = checkpoint(observed(receipt=receipt(OTHER_KEY, run=RUN)))
@@ -208,7 +208,7 @@ UPDATED = checkpoint(observed(receipt=receipt(OTHER_KEY, run=RUN)))
 
 def version_3(after):
     """Return the start record that follows version 2 and its result."""
-    return start_record(with_spec(desired(key="third"), dependsOn=["three"]), V2, after.observed)
+    return with_attempts(with_spec(desired(key="third"), dependsOn=["three"]), V2, after.observed)
 
 
 def imported(*runs, stored=V1, recorded=APPLIED, key=KEY, newer=()):

@@ -1,7 +1,7 @@
 """What is known of every unit while a run works."""
 
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import start_record, without_start
+from nyl.engine.rules.attempts import with_attempts, without_start
 from nyl.engine.rules.holds import DeclaredKinds, apply_hold
 from nyl.engine.rules.ledger import Ledger, written_documents
 from nyl.state.model.documents import Data, LifecycleState, Provenance
@@ -83,7 +83,7 @@ def test_a_renamed_unit_inherits_the_hold_of_the_record_that_it_replaces(replace
     assert replace(ledger(), renames={"old": "db", "a": "b"}).overlay(newer).is_held("db") is held
 
 
-CHANGED = start_record(desired(key=OTHER_KEY), None, None)
+CHANGED = with_attempts(desired(key=OTHER_KEY), None, None)
 
 
 @table(
@@ -91,7 +91,7 @@ CHANGED = start_record(desired(key=OTHER_KEY), None, None)
     {
         "no record": (None, False),
         "started with other inputs": (CHANGED, True),
-        "started with the receipt's inputs": (start_record(desired(), None, None), False),
+        "started with the receipt's inputs": (with_attempts(desired(), None, None), False),
         "stopped before its first effect": (without_start(CHANGED, None, None), False),
     },
 )

@@ -50,7 +50,7 @@ def test_a_denied_unit_has_not_started_and_needs_no_recovery():
 )
 def test_a_planned_unit_awaits_approval_if_a_waiver_would_let_it_run(checks, planned, expected):
     plans = DriverPlans("dev", {"db": Planned("", "new")}, policies={"db": tuple(results(checks))})
-    assert plans.shown(UnitReport("db", "OpenTofu", planned)).verdict is expected
+    assert plans.with_plan(UnitReport("db", "OpenTofu", planned)).verdict is expected
 
 
 @table(

@@ -6,7 +6,7 @@ import pytest
 
 import nyl
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import start_record
+from nyl.engine.rules.attempts import with_attempts
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.dependency_runs import outputs_run, rerun_reason, with_followed_runs
 from nyl.engine.rules.readers import is_recorded_state, with_state_changes
@@ -43,7 +43,7 @@ def test_outputs_are_kept_if_the_driver_compared_them_with_the_recorded_state():
         {"observed": replace(APPLIED, receipt=None)},
         {"observed": replace(APPLIED, condition=failed())},
         {"observed": replace(APPLIED, repair=Repair("alice", NOW, ("apply",)))},
-        {"recorded": start_record(desired(), desired(), APPLIED)},
+        {"recorded": with_attempts(desired(), desired(), APPLIED)},
         {"decision": replace(READY, drifted=True)},
         {"decision": replace(READY, restores=True)},
     ],
