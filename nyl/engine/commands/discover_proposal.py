@@ -1,7 +1,8 @@
 """Generate the specs of the units that `nyl discover` proposes, and drop those that do not load.
 
 A *deployment* applies a Terraform root module in one environment, as `envs/dev/app` does in `dev`. It is *requested*
-if it is in the searched directory, and matches -e if that is given.
+if it is in the searched directory, and matches -e if that is given. `envs/dev/app` and `envs/prod/app` share the
+*pattern* `envs/*/app`, and so become one unit.
 
 1. `build_proposal` gets a *draft* for each deployment, with the name, kind and file of its unit, and then generates
    the spec. If the unit exists but is disabled in that environment, the draft `extends` it.
@@ -27,7 +28,6 @@ from nyl.engine.discovery.units import (
     ExistingUnit,
     ProposedUnit,
     Proposer,
-    TargetEnvironments,
     existing_units,
     render_workspace,
     validation_reviews,
@@ -99,9 +99,8 @@ class DiscoveryProposal(Struct, frozen=True, dict=True):
     @property
     def environments(self) -> list[str]:
         """The environments that the files enable, or would enable after a review."""
-        # A generated unit `is_selected` if its deployment was requested. Its `instances` are keyed by environment.
-        units = (unit for group in self.files.values() for _, unit in group if unit.is_selected)
-        return sorted({name for unit in units for name in unit.instances})
+        units = (unit for group in self.files.values() for _, unit in group if unit.is_requested)
+        return sorted({environment for unit in units for environment in unit.instances})
 
 
 def build_proposal(
@@ -115,31 +114,31 @@ def build_proposal(
     """Draft the new units and the extensions of existing ones, and generate their specs."""
     existing = list(existing_units(project, modules.tree))  # one entry per unit and environment
     existing_kinds = {unit.directory: unit.kind for unit in existing}
-    covered = set(existing_kinds)
     kinds = _module_kinds(workspace, request, modules, existing_kinds)
     # Terragrunt prefers OpenTofu if both tools are installed.
     assumed_kind = fallback_kind(kinds.values(), workspace.environ, "OpenTofu" if modules.terragrunt else "Terraform")
 
-    # Draft a new unit for each deployment that has none, and an extension where the unit exists but is disabled.
-    searched = set(modules.searched)
-    requested = [
-        each for each in deployments if each.directory in searched and request.environment in (None, each.environment)
+    requested = _requested_deployments(request, modules, deployments)
+    # An existing unit is extended only to a new environment, or to the one in -e. Without -e, the resulting None
+    # matches the deployments that have no environment.
+    extensions = extension_drafts(modules.tree, project, requested, existing, {*environment_files, request.environment})
+    without_unit = [
+        replace(each, kind=request.kind or each.kind or kinds[each.directory])
+        for each in deployments
+        if each.directory not in existing_kinds
     ]
-    without_unit = [each for each in deployments if each.directory not in covered]
-    without_unit = [replace(each, kind=request.kind or each.kind or kinds[each.directory]) for each in without_unit]
-    new_or_named_environments = {*environment_files, request.environment}
-    extensions = extension_drafts(modules.tree, project, requested, existing, new_or_named_environments)
-    new_drafts = new_unit_drafts(workspace, project, deployments, without_unit, requested, assumed_kind)
-    drafts = [*new_drafts, *extensions]
+    drafts = [*new_unit_drafts(workspace, project, deployments, without_unit, requested, assumed_kind), *extensions]
 
-    # `Proposer` generates specs. Its target environments are empty here, because `_generate_unit` sets each draft's.
-    proposer = Proposer(workspace.root, modules.tree, project, TargetEnvironments((), {}), request.workspace)
-    units, failures = _generate_units(proposer, modules, drafts, deployments, existing)
-    # A new unit may read the state of any unit that an environment selects. The extended ones are already in `units`.
-    extended_units = [draft.extends for draft in drafts if draft.extends]
-    unextended = [unit for unit in existing if unit.is_selected and unit not in extended_units]
-    existing_states = state_owners(proposer, unextended) if drafts else []
-    return DiscoveryProposal(units, environment_files, existing_states, covered, assumed_kind, failures)
+    names = _UnitNames(drafts, existing)
+    units: list[DraftWithUnit] = []
+    failures = dict(modules.failures)
+    for draft in drafts:
+        proposer = Proposer(workspace.root, modules.tree, project, draft.target_environments, request.workspace)
+        with recording_failure(draft.deployment.directory, failures):
+            units.append((draft, _generate_unit(proposer, modules.roles, draft, deployments, names)))
+
+    existing_states = _existing_states(modules.tree, project, existing, drafts)
+    return DiscoveryProposal(units, environment_files, existing_states, set(existing_kinds), assumed_kind, failures)
 
 
 def validate_proposal(
@@ -147,7 +146,8 @@ def validate_proposal(
 ) -> DiscoveryProposal:
     """Drop the files that do not load, and add the results of `nyl validate` to the reviews of the others.
 
-    Raises NylError for an existing unit that does not render, because it could cover any module.
+    `edits_of` returns the files that the command would write for a proposal. Raises NylError for an existing unit that
+    does not render, because it could cover any module.
     """
     # Load the project with the new files. After an error, drop the files that it points to, and try again.
     while True:
@@ -180,31 +180,27 @@ def _module_kinds(
     return kinds
 
 
-def _without_files(proposal: DiscoveryProposal, errors: Mapping[str, str]) -> DiscoveryProposal:
-    """Turn the drafts of the invalid files into failures. `errors` has a message for each such file."""
-    dropped = [draft for draft, _ in proposal.unlinked if draft.file in errors]
-    failures = {draft.deployment.directory: generation_failure(errors[draft.file]) for draft in dropped}
-    kept = [(draft, unit) for draft, unit in proposal.unlinked if draft.file not in errors]
-    return replace(proposal, unlinked=kept, failures={**proposal.failures, **failures})
+def _requested_deployments(
+    request: DiscoverRequest, modules: FoundModules, deployments: Sequence[RootDeployment]
+) -> list[RootDeployment]:
+    searched = set(modules.searched)
+    in_directory = [each for each in deployments if each.directory in searched]
+    return [each for each in in_directory if request.environment in (None, each.environment)]
 
 
-def _generate_units(
-    proposer: Proposer,
-    modules: FoundModules,
-    drafts: Sequence[UnitDraft],
-    deployments: Sequence[RootDeployment],
-    existing: Sequence[ExistingUnit],
-) -> tuple[list[DraftWithUnit], dict[str, AdoptionProblem]]:
-    """Return each draft with its unit, and `modules.failures` plus the directories whose unit cannot be generated."""
-    existing_names = {(unit.directory, unit.environment): unit.name for unit in existing if unit.enabled}
-    new_names = {(draft.deployment.pattern, draft.deployment.environment): draft.name for draft in drafts}
-    failures = dict(modules.failures)
-    units: list[DraftWithUnit] = []
-    for draft in drafts:
-        with recording_failure(draft.deployment.directory, failures):
-            unit = _generate_unit(proposer, modules.roles, draft, deployments, existing_names, new_names)
-            units.append((draft, unit))
-    return units, failures
+class _UnitNames:
+    """Finds the unit that applies a deployment. A draft is named after its pattern, which an existing unit lacks."""
+
+    def __init__(self, drafts: Sequence[UnitDraft], existing: Sequence[ExistingUnit]) -> None:
+        self._drafted = {(draft.deployment.pattern, draft.deployment.environment): draft.name for draft in drafts}
+        self._existing = {(unit.directory, unit.environment): unit.name for unit in existing if unit.enabled}
+
+    def of(self, producer: RootDeployment, consumer: ProposedUnit) -> str:
+        """Return the name of the producer's unit. If it has none, derive one, such as `envs-dev-db`."""
+        if name := self._drafted.get((producer.pattern, producer.environment)):
+            return name
+        environment = producer.environment or next(iter(consumer.instances))  # the consumer's first environment
+        return self._existing.get((producer.directory, environment)) or producer.directory.replace("/", "-")
 
 
 def _generate_unit(
@@ -212,25 +208,16 @@ def _generate_unit(
     roles: Mapping[str, Role],
     draft: UnitDraft,
     deployments: Sequence[RootDeployment],
-    existing_names: Mapping[tuple[str, str], str],
-    new_names: Mapping[tuple[str, str | None], str],
+    names: _UnitNames,
 ) -> ProposedUnit:
-    """Generate a draft's unit. Per environment, `existing_names` is keyed by directory, and `new_names` by pattern."""
     deployment = draft.deployment
-    proposer = replace(proposer, placement=draft.target_environments)
     unit = proposer.propose(deployment.directory, roles[deployment.directory], draft.name, draft.kind, deployment)
-    # `atlantis.yaml` can require other modules to run first. Look up each one's unit among the new units, then among
-    # the existing ones. If it has no unit, derive a name from its directory, such as `envs-dev-db`.
+    # `atlantis.yaml` can require other modules to run first.
     after = []
-    for other in prerequisites(deployment, deployments):
-        name = new_names.get((other.pattern, other.environment))
-        if not name:
-            environment = other.environment or next(iter(unit.instances))
-            name = existing_names.get((other.directory, environment))
-        prefix = "" if other.environment == deployment.environment else f"{other.environment}/"
-        fallback_name = other.directory.replace("/", "-")
-        after.append(prefix + (name or fallback_name))
-    unit = replace(unit, after=tuple(dict.fromkeys(after)), is_selected=draft.is_requested)
+    for producer in prerequisites(deployment, deployments):
+        prefix = "" if producer.environment == deployment.environment else f"{producer.environment}/"
+        after.append(prefix + names.of(producer, consumer=unit))
+    unit = replace(unit, after=tuple(dict.fromkeys(after)), is_requested=draft.is_requested)
     return with_reviews(unit, _review_extension(draft, unit, proposer.project))
 
 
@@ -248,3 +235,21 @@ def _review_extension(draft: UnitDraft, unit: ProposedUnit, project: Project) ->
         )
         fix = f"check the unit, create the Environment and add {environment} to spec.enabled"
         yield AdoptionProblem(problem, fix, disables=True)
+
+
+def _existing_states(
+    tree: SourceTree, project: Project, existing: Sequence[ExistingUnit], drafts: Sequence[UnitDraft]
+) -> list[TerraformStateOwner]:
+    """Locate the Terraform states of the units that an environment selects, except those that a draft describes."""
+    if not drafts:
+        return []
+    extended = [draft.extends for draft in drafts if draft.extends]
+    return state_owners(tree, project.folder, [unit for unit in existing if unit.is_selected and unit not in extended])
+
+
+def _without_files(proposal: DiscoveryProposal, errors: Mapping[str, str]) -> DiscoveryProposal:
+    """Turn the drafts of the invalid files into failures. `errors` has a message for each such file."""
+    dropped = [draft for draft, _ in proposal.unlinked if draft.file in errors]
+    failures = {draft.deployment.directory: generation_failure(errors[draft.file]) for draft in dropped}
+    kept = [(draft, unit) for draft, unit in proposal.unlinked if draft.file not in errors]
+    return replace(proposal, unlinked=kept, failures={**proposal.failures, **failures})

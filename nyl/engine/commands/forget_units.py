@@ -1,7 +1,7 @@
 """`nyl state forget`: remove units or their claims from an environment's state. Their resources remain.
 
 For `--unit db`, `forget` calls `operate`, which takes the lease and commits the change that `forget_change` returns.
-`db` must be a tombstone, wait for its teardown, or have no resources.
+`db` must be a tombstone, wait for its teardown, or have failed before it had any effect.
 """
 
 from collections.abc import Sequence
@@ -43,15 +43,13 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
     deleted = dict.fromkeys(units)  # in a transition, None deletes a document
     results = {unit: {"result": "forgotten", "uid": snapshot.desired[unit].unit.uid} for unit in units}
     with_resources = [unit for unit in units if may_exist(snapshot.desired[unit], snapshot.observed.get(unit))]
+    # nyl keeps a dead run's results on an *evidence ref* while one of its units is uncertain. Forgetting that unit
+    # makes the ref obsolete.
+    refs_to_delete = Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, deleted))
+    observed = dict.fromkeys(unit for unit in units if unit in snapshot.observed)
     return StateChange(
-        DraftTransition(
-            desired=deleted,
-            observed=dict.fromkeys(unit for unit in units if unit in snapshot.observed),
-            summary={"units": results},
-            # A dead run's result is kept on an *evidence* ref while its unit is uncertain. Delete those now unused.
-            consumes=Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, deleted)),
-        ),
-        count=f"{len(units)} forgotten",
+        DraftTransition(desired=deleted, observed=observed, summary={"units": results}, consumes=refs_to_delete),
+        count=f"{len(units)} forgotten",  # for the commit's subject
         details={"forgotten": list(units)},
         diagnostics=tuple(_left_in_place(snapshot.environment, snapshot.desired[unit]) for unit in with_resources),
     )
@@ -72,11 +70,8 @@ def _check_forgettable(snapshot: StateSnapshot, unit: str) -> None:
     document = snapshot.desired.get(unit)
     if document is None:
         raise no_such_unit(snapshot.environment, unit, snapshot.desired)
-    # An active unit can be forgotten only if it cannot have resources, as after a failure before any effect.
-    is_active = document.lifecycle is LifecycleState.ACTIVE and has_incarnation(document)
-    if is_active and not may_exist(document, snapshot.observed.get(unit)):
-        return
-    obstacle = _forget_obstacle(document, is_preview=snapshot.record.preview is not None)
+    had_no_effect = has_incarnation(document) and not may_exist(document, snapshot.observed.get(unit))
+    obstacle = _forget_obstacle(document, is_preview=snapshot.record.preview is not None, had_no_effect=had_no_effect)
     if obstacle is not None:
         problem, fix = obstacle
         raise _unit_in_use(snapshot.environment, unit, problem, fix)
@@ -87,8 +82,10 @@ def has_incarnation(document: DesiredUnit) -> bool:
     return document.unit.uid is not None
 
 
-def _forget_obstacle(document: DesiredUnit, *, is_preview: bool = False) -> tuple[str, str] | None:
-    """Return the problem and its fix if a unit cannot be forgotten. The caller exempts one without resources."""
+def _forget_obstacle(
+    document: DesiredUnit, *, is_preview: bool = False, had_no_effect: bool = False
+) -> tuple[str, str] | None:
+    """Return the problem and its fix if a unit cannot be forgotten."""
     environment = document.unit.environment
     unit = document.unit.name
     match document.lifecycle:
@@ -117,6 +114,8 @@ def _forget_obstacle(document: DesiredUnit, *, is_preview: bool = False) -> tupl
                 ),
             )
         case LifecycleState.ACTIVE:
+            if had_no_effect:
+                return None
             return (
                 "is active",
                 Sentence(

@@ -15,7 +15,7 @@ from nyl.engine.commands.state import recorded_state
 from nyl.engine.model.references import Reference
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
-from nyl.engine.prepare.states import stored_artifact
+from nyl.engine.prepare.states import artifact_reader
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.producers import ArtifactReader, ProducerReceipt, Unavailable, recorded_producer_receipt
 from nyl.engine.rules.attestation_status import attestations_data, unit_attestation_reports
@@ -96,7 +96,7 @@ def _resolve_reference(
     observed = snapshot.observed.get(unit)
     if desired is None and observed is None:
         raise _unrecorded_unit(environment, unit, {*snapshot.desired, *snapshot.observed})
-    read_artifact = partial(stored_artifact(store), snapshot)
+    read_artifact = partial(artifact_reader(store), snapshot)
     receipt = recorded_producer_receipt(reference.producer, desired, observed, snapshot.observed_commit, read_artifact)
     if isinstance(receipt, Unavailable):
         unavailable = receipt

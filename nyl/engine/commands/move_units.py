@@ -135,9 +135,8 @@ class _UnitMove(Struct, frozen=True):
     ) -> StateChange:
         """Return the change that adds the units of `renamed` to the new state."""
         self._check(old_state, new_state)
-        # Suppose that `db` has already run in the new environment, and failed. The moved `db` replaces that record, and
-        # takes over its hold and its failure. A failure with the same execution key is dropped, because it usually
-        # means only that the resources already existed.
+        # Suppose that `db` has already run in the new environment with other inputs, and failed. That attempt may have
+        # changed the resources, so the moved `db` inherits it.
         incoming = with_replaced_attempts(renamed, new_state, self.units)
         desired = {}
         for unit in self.units:
@@ -145,6 +144,7 @@ class _UnitMove(Struct, frozen=True):
             existing = new_state.desired.get(unit)
             if existing and existing.unit.uid == moved.unit.uid:
                 continue  # The same unique ID means that an interrupted move has already copied this unit.
+            # A hold on the name in the new environment applies to the moved unit.
             desired[unit] = apply_hold(moved, existing.hold) if existing and existing.hold else moved
             # A unit that ran with --worktree refers to a commit of the uncommitted files. Copy that too.
             if worktree_commit := worktree_commit_of(moved.source_revision):

@@ -48,45 +48,6 @@ _REF_FIELDS = (b"desiredRef", b"observedRef", b"coordinationRefPrefix")
 _WRONG_REPOSITORY_ERRORS = (Code.PROJECT_MISSING, Code.PUSH_INPUT)
 
 
-class DeclaringTree(Struct, frozen=True):
-    """A tree to search for Environments, with its settings. `discovery` parses its files."""
-
-    tree: ProjectTree
-    config: ProjectConfig
-    discovery: Discovery
-
-
-class DeclaredStates:
-    """Finds the state refs of the environments in projects that configure custom ones.
-
-    A project is parsed only if one of its files mentions a field in `_REF_FIELDS`.
-    """
-
-    def __init__(self) -> None:
-        self._contents_without_refs: set[str] = set()
-        """The hashes of the files without such a field. Another tree with the same file need not read it."""
-
-    def of(self, declaring: Iterable[DeclaringTree]) -> tuple[StateRefs, ...]:
-        """Return the distinct state refs of the environments in these trees."""
-        return tuple(dict.fromkeys(refs for tree in declaring for refs in self._refs_declared_in(tree)))
-
-    def _refs_declared_in(self, declaring: DeclaringTree) -> Iterator[StateRefs]:
-        try:
-            if self._has_custom_refs(declaring.tree):
-                for environment in declaring.discovery.environments(declaring.tree, declaring.config):
-                    yield StateRefs(environment.name, environment.state)
-        except NylError:
-            return  # a file that cannot be read declares nothing
-
-    def _has_custom_refs(self, tree: ProjectTree) -> bool:
-        files = tree.files(_SUFFIXES)
-        unseen = {path: digest for path, digest in files.items() if digest not in self._contents_without_refs}
-        contents = tree.read_many(unseen) if unseen else {}
-        matches = {path for path, data in contents.items() if any(name in data for name in _REF_FIELDS)}
-        self._contents_without_refs.update(digest for path, digest in unseen.items() if path not in matches)
-        return bool(matches)
-
-
 class Push(Struct, frozen=True):
     """A push to a remote. `allows_state` permits changes to state and coordination refs."""
 
@@ -225,7 +186,7 @@ class _PushCheck:
             config = _config_of(tree)
             if not config.secrets.uses_sops:
                 return ()
-            project = self._discovery(folder).partial_project(tree, config)
+            project = self._discovery(folder).partial_project(tree, config)  # omits invalid resources
         except NylError:
             return ()  # Validation reports the error if the push changes the project.
         from nyl.engine.commands.push_secrets import clear_text_errors
@@ -263,16 +224,14 @@ class _PushCheck:
         remote_commits: list[str] = []
         for pushed in self._push.refs:
             remote_commits += self._reader.known_remote_commits(pushed)
-        declaring_trees = list(self._declaring_trees(self._working_tree_projects()))
+        trees: list[CommitTree | WorktreeTree] = list(self._working_tree_projects())
         for commit in dict.fromkeys(remote_commits):
-            declaring_trees += self._declaring_trees(self._reader.projects(commit))
-        declared = DeclaredStates().of(declaring_trees)
-        return tuple(refs for refs in declared if may_store_state_at(refs, self._push.url))
-
-    def _declaring_trees(self, trees: Iterator[CommitTree | WorktreeTree]) -> Iterator[DeclaringTree]:
+            trees += self._reader.projects(commit)
+        declaring = []
         for tree in trees:
             config = self._working_tree_config(tree.project_folder) or ProjectConfig()
-            yield DeclaringTree(tree, config, self._discovery(tree.project_folder))
+            declaring.append(DeclaringTree(tree, config, self._discovery(tree.project_folder)))
+        return tuple(refs for refs in DeclaredStates().of(declaring) if may_store_state_at(refs, self._push.url))
 
     def _working_tree_projects(self) -> Iterator[WorktreeTree]:
         """Yield the working tree's projects, or none if Git cannot report its status."""
@@ -310,6 +269,45 @@ class _PushCheck:
             path = Path(self._root or "", folder, config.cache_dir, "cache.sqlite") if config else None
             self._caches[folder] = Cache(path)
         return self._caches[folder]
+
+
+class DeclaringTree(Struct, frozen=True):
+    """A tree to search for Environments, with its settings. `discovery` parses its files."""
+
+    tree: ProjectTree
+    config: ProjectConfig
+    discovery: Discovery
+
+
+class DeclaredStates:
+    """Finds the state refs of the environments in projects that configure custom ones.
+
+    A project is parsed only if one of its files mentions a field in `_REF_FIELDS`.
+    """
+
+    def __init__(self) -> None:
+        self._contents_without_refs: set[str] = set()
+        """The hashes of the files without such a field. Another tree with the same file need not read it."""
+
+    def of(self, declaring: Iterable[DeclaringTree]) -> tuple[StateRefs, ...]:
+        """Return the distinct state refs of the environments in these trees."""
+        return tuple(dict.fromkeys(refs for tree in declaring for refs in self._refs_declared_in(tree)))
+
+    def _refs_declared_in(self, declaring: DeclaringTree) -> Iterator[StateRefs]:
+        try:
+            if self._has_custom_refs(declaring.tree):
+                for environment in declaring.discovery.environments(declaring.tree, declaring.config):
+                    yield StateRefs(environment.name, environment.state)
+        except NylError:
+            return  # a file that cannot be read declares nothing
+
+    def _has_custom_refs(self, tree: ProjectTree) -> bool:
+        files = tree.files(_SUFFIXES)
+        unseen = {path: digest for path, digest in files.items() if digest not in self._contents_without_refs}
+        contents = tree.read_many(unseen) if unseen else {}
+        matches = {path for path, data in contents.items() if any(name in data for name in _REF_FIELDS)}
+        self._contents_without_refs.update(digest for path, digest in unseen.items() if path not in matches)
+        return bool(matches)
 
 
 def _config_of(tree: CommitTree) -> ProjectConfig:

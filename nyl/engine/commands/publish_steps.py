@@ -22,14 +22,13 @@ from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.text import counted
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.local_runs import chosen_commits, leaves_chosen_commit
+from nyl.engine.rules.local_runs import chosen_commits, stopped_using_source_option
 from nyl.engine.rules.pause_messages import source_step
 from nyl.engine.rules.recovery_steps import retry_command
 from nyl.git.history import is_ancestor
 from nyl.git.project_remote import remote_name
 from nyl.project.resources import EnvironmentSource
 from nyl.state.admin.diverged import DivergedWork
-from nyl.state.admin.local import commits_beyond
 from nyl.state.admin.publish import Published
 from nyl.state.model.commit_message import SOURCE_COMMIT, parse_transition
 from nyl.state.model.documents import Hold
@@ -57,11 +56,10 @@ class LocalRunImport(Struct, frozen=True):
 
     @property
     def revert_step(self) -> str:
-        """The advice to revert a release that was rolled back locally, or "" if the user need not do that."""
-        # Suppose that the user rolled back with --source, and then deployed a local fix without --source. That *leaves*
-        # the chosen commit, so the advice ends with a plain reconcile. It deploys the usual source, which still has the
-        # bad release unless the user reverts it first.
-        if not leaves_chosen_commit(self.runs):
+        """The advice to revert a version that was rolled back locally, or "" if the user need not do that."""
+        # Suppose that the user rolled back with --source, and then deployed a local fix without --source. The advice
+        # then ends with a plain reconcile. That deploys the usual source, which is broken until the user reverts it.
+        if not stopped_using_source_option(self.runs):
             return ""
         deliver_fix = source_step(self.source)  # such as "merge a fix or a revert"
         return f"{deliver_fix} of any release that you rolled back (or the next step deploys it again)"
@@ -99,12 +97,9 @@ def remaining_steps(
 ) -> tuple[Diagnostic, ...]:
     """Return the warnings that explain how to finish the import.
 
-    `imports` has each environment that was published. `selected` is its entry for the one on the command line.
+    `selected` is the import of the environment in -e. `imports` also has those that were published with it, because
+    they share its state branches. `backup_ref` is the local ref that keeps the original commits for review.
     """
-    local_state_tips = selected.diverged.work.ahead
-    remote_state_tips = selected.diverged.tips.commits
-    # These are the state commits that only this clone has. Their messages name the source commits of the local runs.
-    local_state_commits = commits_beyond(selected.remote_store.access.repository, local_state_tips, remote_state_tips)
     # A later step may pass an unpushed commit's ID to --source. A rebase would change that ID, so advise a merge.
     keeps_commit_ids = any(run_import.reconciles_with_source for run_import in imports.values())
     git_commands = _sync_commands(workspace, keeps_commit_ids=keeps_commit_ids)
@@ -112,7 +107,7 @@ def remaining_steps(
     warnings: list[Diagnostic] = []
     # Advise the user to push the source commits, unless `git_commands` already do that.
     if not git_commands:
-        warnings += missing_source_warnings(workspace, selected.remote_store, local_state_commits)
+        warnings += missing_source_warnings(workspace, selected.remote_store, selected.diverged.local_commits)
     for name, run_import in imports.items():
         warnings += (_conflict_warning(name, unit, log_command) for unit in run_import.conflicts)
         if run_import.runs:

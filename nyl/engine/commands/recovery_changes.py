@@ -12,6 +12,9 @@ current while one is recorded.
 
 A *late result* is a checkpoint that a run recorded after the unit was marked uncertain. nyl keeps that run on an
 *evidence* ref, which a change deletes once no uncertain unit needs it.
+
+A teardown is *pending* if the source removed the unit, *requested* after `nyl teardown`, and *started* once the driver
+was called. Only the last two can be abandoned.
 """
 
 from collections.abc import Mapping, Sequence
@@ -74,7 +77,8 @@ def mark_unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChan
         raise no_such_unit(environment, unit, snapshot.desired)
     observed = snapshot.observed.get(unit)
     subject = f"Unit {unit} of {environment}"
-    if is_in_progress(desired):  # its teardown has started
+    has_teardown_started = is_in_progress(desired)
+    if has_teardown_started:
         fix = Sentence("run ", abandon_command(desired.unit), " first")
         raise _refused(snapshot, unit, f"{subject} is being torn down.", fix)
     if observed is None or observed.receipt is None:

@@ -1,10 +1,11 @@
 """`nyl state delete`: delete an environment's state once all of its units are torn down.
 
-With --teardown, `decommission` tears them down first. `operate` takes the lease and commits the deletion.
-`for_deletion` keeps the error for an unknown environment from suggesting a similar name, which could be deleted next.
+With --teardown, `decommission` tears them down first. `for_deletion` keeps the error for an unknown environment from
+suggesting a similar name, which the user might delete next.
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
@@ -29,7 +30,7 @@ _MAX_LISTED = 8
 
 
 def delete_state(workspace: Workspace, operation: StateOperation) -> Report:
-    """Remove the state's files in a final commit, and keep its history.
+    """Take the lease, and remove the state's files in a final commit. Its history is kept.
 
     Raises NYL-STATE-IN-USE if an incarnation remains, and the errors of `operate`.
     """
@@ -61,7 +62,7 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
         # A hold or another run may have arrived since. Raising the error would hide the finished teardowns.
         diagnostics = (*teardown.diagnostics, *error.diagnostics)
         return _incomplete_deletion(operation, replace(teardown, diagnostics=diagnostics))
-    # An earlier teardown left holds on its units. They were deleted with the state, so do not warn about them.
+    # Any holds have been deleted with the state, so drop the teardown's warnings about them.
     warnings = (each for each in teardown.diagnostics if each.code is not Code.UNIT_HELD)
     deletion = report.environments[0]
     return replace(report, environments=(replace(deletion, diagnostics=(*warnings, *deletion.diagnostics)),))
@@ -73,8 +74,10 @@ def _check_before_decommission(workspace: Workspace, operation: StateOperation) 
         identity = commit_identity(workspace, operation.author)
         store = state_of(workspace, operation.environment)  # raises for an unknown name, but accepts a preview
     declared_environment(workspace, operation.environment)  # raises for a preview
-    # A dead run may have left units uncertain, which a person must review before they are destroyed.
-    read_state_or_wait_for_import(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
+    # A dead run may have left units uncertain, which a person must review before they are destroyed. This raises
+    # NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED unless another command imports that run in time.
+    take_lease = partial(take, workspace, store, operation, identity)
+    read_state_or_wait_for_import(store, workspace.clock.now(), take_lease)
 
 
 def _check_deletable(teardowns: Teardowns) -> None:
@@ -84,15 +87,16 @@ def _check_deletable(teardowns: Teardowns) -> None:
     recorded_units = ledger.recorded
     problems = Problems()
     for unit, document in sorted(recorded_units.items()):
-        # `nyl teardown --all` holds the units that it has torn down. Those have no incarnation, and are no obstacle.
+        # An earlier `nyl teardown --all` holds torn-down units, so that no reconcile recreates them. Ignore those.
         if has_incarnation(document) and ledger.is_held(unit):
             problems.add(_held_error(environment, unit))
-    # Suppose that `app` is retained, and uses `db` of another environment. The record of `app` is what keeps `db` from
-    # being torn down, so it must not be deleted. Such a unit has the status HAS_PRODUCERS, and `others` lists them.
+    # Suppose that `app` has Retain, and uses `db` of another environment. nyl rejects a teardown of `db` only as long
+    # as this state records `app` as its consumer. Deleting the state would remove that protection.
     for unit, decision in teardowns.decide().items():
         if decision.status is not TeardownStatus.HAS_PRODUCERS:
             continue
-        producers_elsewhere = [name for name in decision.others if name not in recorded_units]
+        producers = decision.others
+        producers_elsewhere = [name for name in producers if name not in recorded_units]
         if producers_elsewhere:
             problems.add(_retained_error(environment, unit, producers_elsewhere))
     # Some units cannot be torn down: Terragrunt excludes them, or their driver is missing. `decide` has recorded those.
@@ -110,6 +114,7 @@ def _held_error(environment: str, unit: str) -> NylError:
 def _retained_error(environment: str, unit: str, producers: Sequence[str]) -> NylError:
     used = enumerated(producers)
     message = f"Unit {unit} of {environment} is retained, and its record protects {used}. No unit was torn down."
+    # --allow-dependents applies to every retained unit of the environment, so it also destroys their producers here.
     fix = Sentence(
         f"deploy `deletionPolicy: Retain` for {used}, then run this command again; or, to release {unit} and also "
         f"destroy the units of {environment} that are still in use, run ",
@@ -129,15 +134,11 @@ def _deletion_change(snapshot: StateSnapshot) -> StateChange:
     remaining = sorted(name for name, document in snapshot.desired.items() if has_incarnation(document))
     if remaining:
         raise _state_in_use(snapshot, remaining)
-    dropped = sorted(snapshot.desired)
-    return StateChange(
-        DraftTransition(
-            summary={"deleted": {"environment": snapshot.environment, "unitsWithoutIncarnation": dropped}},
-            consumes=Consumption(evidence=frozenset(snapshot.evidence)),  # deletes the refs with dead runs' results
-            ends=True,  # deletes all of the state's files
-        ),
-        details={"history": "kept on the state refs"},
-    )
+    summary = {"deleted": {"environment": snapshot.environment, "unitsWithoutIncarnation": sorted(snapshot.desired)}}
+    # Also delete the *evidence refs*, on which nyl keeps the results of dead runs for `nyl recover --accept`.
+    refs_to_delete = Consumption(evidence=frozenset(snapshot.evidence))
+    final_transition = DraftTransition(summary=summary, consumes=refs_to_delete, ends=True)
+    return StateChange(final_transition, details={"history": "kept on the state refs"})
 
 
 def _state_in_use(snapshot: StateSnapshot, units: list[str]) -> NylError:

@@ -55,7 +55,7 @@ def _with_pause(survey: Survey, report: EnvironmentReport, override: SourceOverr
 
 
 def _with_fix_for_started_rollback(survey: Survey, problem: Diagnostic, rollback: CommandLine | None) -> Diagnostic:
-    """Make a failed unit's fix suggest `rollback`, the command that finishes a started rollback, if there is one."""
+    """If a unit failed partway through a rollback, paused or not, suggest `rollback`, the command that finishes it."""
     if rollback is None or problem.code not in (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN):
         return problem
 
@@ -68,10 +68,12 @@ def _with_fix_for_started_rollback(survey: Survey, problem: Diagnostic, rollback
             return Phrase(Sentence(line), for_people=Sentence(rollback), in_workflow=Sentence(line))
         return line
 
-    problem = replace(problem, fix=map_commands(problem.fix, suggest_rollback_on_terminal))
+    return _with_hold_advice(survey, replace(problem, fix=map_commands(problem.fix, suggest_rollback_on_terminal)))
+
+
+def _with_hold_advice(survey: Survey, problem: Diagnostic) -> Diagnostic:
+    """Advise holding a failed script if it is a migration. A rollback already skips one with `forwardOnly: true`."""
     unit = survey.prepared.units.get(problem.unit or "")
-    # The failed script may be an old migration that the rollback ran again, so explain how to hold it. A unit with
-    # `forwardOnly: true` needs no such advice, because a rollback skips it.
     if unit is not None and unit.is_script and not is_forward_only(unit.rendered.spec):
         return with_rollback_fix(problem)
     return problem

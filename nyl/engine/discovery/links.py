@@ -4,8 +4,8 @@ A unit is the *owner* of the state that it writes. If `app` reads the state that
 producer of `app`. If both would own the same state, they are disabled, and so are their consumers. A dependency that
 would close a cycle is omitted. Each such problem is added to the unit's *reviews*, which a person must check.
 
-A proposed unit is `enabled` unless a review disables it. Independently, it `is_selected` unless the -e or DIR argument
-of `nyl discover` leaves it out. An unselected unit does not run, even if its file is written.
+A proposed unit is `enabled` unless a review disables it. Independently, it `is_requested` unless the -e or DIR argument
+of `nyl discover` leaves it out. An unrequested unit does not run, even if its file is written.
 
 `state_owners` locates the states of the project's existing units, and `link_units` then completes the proposed ones.
 """
@@ -17,8 +17,9 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.discovery.terragrunt import TERRAGRUNT_STATE, TerragruntRoot
-from nyl.engine.discovery.units import ExistingUnit, ProposedUnit, Proposer, with_reviews
+from nyl.engine.discovery.units import ExistingUnit, ProposedUnit, with_reviews
 from nyl.engine.model.unit_graph import cycle_of, dependency_order
+from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.discovery import PROGRAMS
 from nyl.units.terraform.review import AdoptionProblem
 from nyl.units.terraform.root_module import RootModule
@@ -47,12 +48,12 @@ _Owners = Mapping[str | None, Sequence[TerraformStateOwner]]
 """The owners of each state, by both its `state` and its `backend_state`."""
 
 
-def state_owners(proposer: Proposer, units: Sequence[ExistingUnit]) -> list[TerraformStateOwner]:
+def state_owners(tree: SourceTree, project_folder: str, units: Sequence[ExistingUnit]) -> list[TerraformStateOwner]:
     """Locate the states of existing units, including disabled ones."""
     owners = []
     for unit in units:
         module_class = TerragruntRoot if unit.spec.get("terragrunt") else RootModule
-        module = module_class(proposer.tree, unit.directory, PROGRAMS[unit.kind], unit.spec, proposer.project.folder)
+        module = module_class(tree, unit.directory, PROGRAMS[unit.kind], unit.spec, project_folder)
         entries = (entry if isinstance(entry, Mapping) else {"unit": entry} for entry in unit.spec.get("dependsOn", ()))
         producers = tuple(f"{entry.get('environment', unit.environment)}/{entry['unit']}" for entry in entries)
         owners.append(
@@ -102,7 +103,7 @@ def _with_consumers_disabled(
     for node in dependency_order({node: graph.producers_by_node[node] for node in positions}):
         unit = units[positions[node]]
         blockers = sorted(_relative(blocker, node) for blocker in graph.producers_by_node[node] & disabled)
-        if blockers and unit.is_selected:
+        if blockers and unit.is_requested:
             problem = f"Dependencies are disabled: {', '.join(blockers)}."
             unit = with_reviews(unit, [AdoptionProblem(problem, "review and enable them first", disables=True)])
             units[positions[node]] = unit
@@ -119,7 +120,7 @@ class _Graph:
 
     def __init__(self, existing: Mapping[str, set[str]], proposals: Sequence[ProposedUnit]) -> None:
         self.producers_by_node = {**existing, **{node: set[str]() for unit in proposals for node in _nodes(unit)}}
-        self._unselected = {node for unit in proposals if not unit.is_selected for node in _nodes(unit)}
+        self._unselected = {node for unit in proposals if not unit.is_requested for node in _nodes(unit)}
 
     def with_declared_order(self, unit: ProposedUnit) -> ProposedUnit:
         """Add the order from `atlantis.yaml`, which is `unit.after`. Return the unit with the accepted entries."""
@@ -170,8 +171,8 @@ class _Graph:
         return tuple(accepted), reviews
 
     def _may_depend_on(self, consumer: ProposedUnit, producer_node: str) -> bool:
-        # An unselected unit does not run, so only another unselected unit may depend on it.
-        if consumer.is_selected and producer_node in self._unselected:
+        # Such a unit does not run, so only another unselected unit may depend on it.
+        if consumer.is_requested and producer_node in self._unselected:
             return False
         return producer_node in self.producers_by_node
 

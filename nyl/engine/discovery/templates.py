@@ -61,7 +61,7 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
 
 def _enabled_line(proposals: Sequence[ProposedUnit]) -> str:
     """Enable the environments that `nyl discover` selected, as with `-e`. Omit those that need a review first."""
-    selected = [each for each in proposals if each.is_selected]
+    selected = [each for each in proposals if each.is_requested]
     is_enabled_in = {environment: each.enabled for each in selected for environment in each.instances}
     enabled = [name for name in is_enabled_in if is_enabled_in[name]]
     disabled = [name for name in is_enabled_in if not is_enabled_in[name]]

@@ -328,10 +328,10 @@ class States(Struct, dict=True):
 
 def ledger_of(store: StateStore, snapshot: StateSnapshot) -> Ledger:
     """Return an empty ledger, in which a command collects its results on top of the state that it read."""
-    return Ledger(snapshot, stored_artifact(store))
+    return Ledger(snapshot, artifact_reader(store))
 
 
-def stored_artifact(store: StateStore) -> StoredArtifact:
+def artifact_reader(store: StateStore) -> StoredArtifact:
     """Return a function that reads a receipt's artifact from the store."""
 
     def read(snapshot: StateSnapshot, unit: str, name: str) -> Data:

@@ -21,7 +21,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
-from nyl.core.sentences import preview_command
+from nyl.core.sentences import CommandLine, preview_command
 from nyl.core.structs import replace
 from nyl.engine.commands.teardown import TeardownRun
 from nyl.engine.commands.teardown_conclusion import TeardownConclusion
@@ -140,7 +140,7 @@ class _Removal(TeardownRun):
         self._expired_only = expired_only
         self.refusals = refusals
         self._corrected_by_source: Mapping[str, DesiredUnit] = {}
-        self._continuation = preview_command("down", self._name).with_options(
+        self._continuation: CommandLine = preview_command("down", self._name).with_options(
             source=request.source and shlex.quote(request.source), allow_incomplete=request.allow_incomplete
         )
 
@@ -167,9 +167,7 @@ class _Removal(TeardownRun):
         self._lifecycle = lifecycle_work(self._invocation.states, self._facts(snapshot), permissions, {}, executor)
         assert self._lifecycle.preview is not None
         if not self._request.allow_incomplete:
-            # A script whose resources may be either the preview's or another environment's is normally released. With
-            # `complete_removal`, this "doubtful" script is an error instead.
-            self._lifecycle.preview.complete_removal = self._continuation
+            self._lifecycle.require_complete_removal(self._continuation)
         if source_option_commit := self._recorded.source_commit:
             corrections = corrections_at(self._invocation, self._ledger, commit=source_option_commit)
             self._corrected_by_source = corrections.documents
@@ -188,7 +186,7 @@ class _Removal(TeardownRun):
             ledger.desired[name] = self._marked_for_removal(ledger, name)
         teardowns = self._lifecycle.agenda(ledger)
         yield teardowns
-        self._report_doubtful_units()
+        self._lifecycle.report_doubtful_scripts()
         teardowns.decide()  # also releases the units that need no teardown
         assert claims is not None
         refused = [

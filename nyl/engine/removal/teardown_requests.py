@@ -19,12 +19,13 @@ from nyl.engine.removal.local_producers import ledger_producers
 from nyl.engine.removal.requested_checks import commits_for_exclusions, record_protected_units
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.declarations import policy_of
+from nyl.engine.rules.holds import DeclaredKinds, hold_unrecorded_unit
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_in_progress
 from nyl.engine.rules.requested_teardowns import TeardownIntent, owned_kinds, unknown_units
 from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy
-from nyl.state.model.documents import DeletionIntent, DesiredUnit
+from nyl.state.model.documents import DeletionIntent, DesiredUnit, Hold, TeardownRequested
 
 
 def requested_units(ledger: Ledger, named: frozenset[str] | None) -> frozenset[str]:
@@ -60,6 +61,18 @@ def request_teardown(lifecycle: LifecycleWork, ledger: Ledger, units: Set[str], 
         # A request overrides the deletion policy, so it would even send a unit without a teardown to its driver.
         if needs_teardown and not lifecycle.kinds.tears_down(document):
             raise _unsupported(ledger.snapshot.environment, name, document.unit.kind)
+
+
+def hold_undeployed_units(ledger: Ledger, requested: TeardownRequested) -> None:
+    """Add holds to the ledger for the environment's units that never ran, so that no later run creates them."""
+    record = ledger.snapshot.environment_record
+    if record is None:
+        return
+    hold = Hold(requested.by, requested.at, requested.reason)
+    declared = DeclaredKinds(record.source_commit, kinds={})
+    for name in record.ownership:
+        if ledger.desired_of(name) is None and name not in ledger.dropped:
+            ledger.desired[name] = hold_unrecorded_unit(ledger.snapshot.environment, name, hold, declared)
 
 
 def _unsupported(environment: str, unit: str, kind: str) -> NylError:

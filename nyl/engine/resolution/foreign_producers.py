@@ -30,7 +30,7 @@ from nyl.engine.prepare.recorded_names import RecordedNames
 from nyl.engine.prepare.recorded_units import as_checked
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.states import States, stored_artifact
+from nyl.engine.prepare.states import States, artifact_reader
 from nyl.engine.resolution.producers import ProducerReceipt, Unavailable, UpstreamOutcome, recorded_producer_receipt
 from nyl.engine.rules.attestations import upstream_runs
 from nyl.engine.rules.former_units import former_units
@@ -244,7 +244,7 @@ class ForeignProducers(Struct, dict=True):
             # If the consumer's commit declares another kind under this name, it means the unit that replaces this one.
             if declared is not None and not _has_kind(declared, document):
                 return Unavailable(f"{address} is being deleted")
-        read_artifact = stored_artifact(self.states.store(self.environments[state.environment]))
+        read_artifact = artifact_reader(self.states.store(self.environments[state.environment]))
         producer = recorded_producer_receipt(
             address,
             document,

@@ -67,7 +67,7 @@ def conflicting_units(runs: Mapping[str, RunRef], remote: StateSnapshot, changed
     return sorted(conflicts)
 
 
-def leaves_chosen_commit(runs: Mapping[str, RunRef]) -> bool:
+def stopped_using_source_option(runs: Mapping[str, RunRef]) -> bool:
     """Return whether an earlier reconcile had --source but the last did not, as when a fix follows a rollback."""
     records = (runs[run].record for run in sort_runs(runs))
     had_source = [record.chosen_by is not None for record in records if record.operation == "reconcile"]
@@ -81,7 +81,7 @@ def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[st
     """
     # Suppose that the person rolled back to commit A, and then deployed the fix B without --source. A reconcile of A
     # would import the results of B as uncertain, because their inputs differ from those in A. So do not advise it.
-    if leaves_chosen_commit(runs):
+    if stopped_using_source_option(runs):
         return {}
     chosen: dict[str, list[str]] = {}
     for unit, newest in sorted(_newest_local_entries(runs).items()):

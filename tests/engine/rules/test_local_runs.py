@@ -1,7 +1,7 @@
 """The commits that the steps of `nyl state publish` keep, and the conflicts that it reports."""
 
 from nyl.core.structs import replace
-from nyl.engine.rules.local_runs import chosen_commits, conflicting_units, leaves_chosen_commit
+from nyl.engine.rules.local_runs import chosen_commits, conflicting_units, stopped_using_source_option
 from nyl.state.model.coordination import Checkpoint
 from tests.engine.builders import S, desired, failed, observed, receipt, run_ref, snapshot
 from tests.engine.rules.tables import table
@@ -27,7 +27,7 @@ ROLLBACK = local("2", "web", "alice")
 )
 def test_a_rollback_is_kept_until_a_later_deployment(runs, remote_run, kept, needs_revert):
     remote = snapshot((desired("web"), observed("web", receipt(run=remote_run))))
-    assert (chosen_commits(runs, remote), leaves_chosen_commit(runs)) == (kept, needs_revert)
+    assert (chosen_commits(runs, remote), stopped_using_source_option(runs)) == (kept, needs_revert)
 
 
 def test_a_failed_attempt_does_not_hide_a_conflict_with_the_remote():
