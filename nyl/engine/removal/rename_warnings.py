@@ -17,7 +17,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Leaving
-from nyl.engine.rules.claim_conflicts import move_steps
+from nyl.engine.rules.claim_advice import move_steps
 from nyl.engine.rules.claims import recorded_owner
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.twins import have_claims

@@ -18,31 +18,22 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.manual import SWITCH_TO_OPENTOFU
-from nyl.core.sentences import REASON, Clauses, Sentence, command
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
+from nyl.engine.rules.claim_advice import changes_kind, ownership_fix, separation_advice, successor_fix, transfer_advice
 from nyl.engine.rules.claims import (
     Claimant,
     ClaimIndex,
     Declarations,
     claim_error,
     established,
-    forget_command,
     shared_resource,
 )
 from nyl.state.model.documents import Claims
 
 SEPARATE_PREVIEW = (
     "use `{{ environment.metadata.name }}` in the unit's backend key, or in a Command's steps and `claims`"
-)
-_SEPARATION_FIX = (
-    "give each unit its own resource, for example with `{{ environment.metadata.name }}` in a backend key, or set the "
-    "endpoint in `spec.backend` if they already use different servers"
-)
-_SCRIPT_SEPARATION_FIX = (
-    "give each unit its own resource and claim, for example with `{{ environment.metadata.name }}`, or add the "
-    "server's name to `spec.claims` if they already use different servers"
 )
 
 
@@ -62,7 +53,7 @@ def duplicate_error(unit: Claimant, others: Iterable[Claimant]) -> NylError | No
     if conflict is None:
         return None
     other, resource = conflict
-    fix = _separation_advice(unit)
+    fix = separation_advice(unit)
     if unit.environment != other.environment:
         fix += "; if the environments share the resource, keep it and deploy it from only one of them"
     return claim_error(unit, f"Units {unit} and {other} both claim {resource}.", fix)
@@ -89,7 +80,7 @@ def execution_error(
     if in_preview and owner.environment != unit.environment:
         fix = SEPARATE_PREVIEW  # a preview must never take over another environment's resources
     else:
-        fix = _ownership_fix(unit, owner, declared or {})
+        fix = ownership_fix(unit, owner, declared or {})
     error = claim_error(unit, message, fix)
     error.diagnostic = replace(error.diagnostic, related=owner.address)
     return error
@@ -135,9 +126,9 @@ def teardown_error(
     if in_preview and user.environment != unit.environment:
         forget = command("state forget", unit.environment, unit=unit.name)
         return claim_error(unit, message, Sentence("delete the unit's other resources manually, then run ", forget))
-    if _changes_kind(unit, user):
-        return claim_error(unit, message, _transfer_advice(unit, user))
-    fix = Sentence(_transfer_advice(unit, user), f"; to destroy the resources, remove {user.name} first")
+    if changes_kind(unit, user):
+        return claim_error(unit, message, transfer_advice(unit, user))
+    fix = Sentence(transfer_advice(unit, user), f"; to destroy the resources, remove {user.name} first")
     return claim_error(unit, message, fix)
 
 
@@ -153,7 +144,7 @@ def successor_error(
     if successor is None:
         return None
     message = f"The new unit {successor} has not run yet and may use the resources of unit {unit}."
-    return claim_error(unit, message, _successor_fix(unit, successor))
+    return claim_error(unit, message, successor_fix(unit, successor))
 
 
 def _find_successor(
@@ -203,7 +194,7 @@ def unproven_units(
 def unknown_claims_error(unit: Claimant, new: Claimant, cause: str) -> NylError:
     """Reject a teardown while the claims of a new unit cannot be read."""
     message = f"Cannot check whether the new unit {new} uses the resources of unit {unit}: {cause.rstrip('.')}."
-    return claim_error(unit, message, _successor_fix(unit, new))
+    return claim_error(unit, message, successor_fix(unit, new))
 
 
 def unreadable_error(unit: Claimant, environment: str, cause: NylError) -> NylError:
@@ -245,80 +236,3 @@ def _first_conflict(unit: Claimant, others: Iterable[Claimant]) -> tuple[Claiman
         if resource and not unit.is_same_unit(other):
             return other, resource
     return None
-
-
-def _ownership_fix(unit: Claimant, owner: Claimant, declared: Declarations) -> str:
-    # Two environments that both select a unit need separate resources, not a move.
-    stays_in_other_environment = owner.environment != unit.environment and owner.declaration in declared
-    rename = "" if stays_in_other_environment else _rename_advice(owner, unit)
-    # The hand-over makes nyl forget the owner. That is wrong for separate units, so it is suggested last.
-    return Sentence(rename, f"if the units are separate, {_separation_advice(unit)}; ", _hand_over_advice(owner))
-
-
-def _successor_fix(unit: Claimant, successor: Claimant) -> str:
-    return Sentence(
-        _transfer_advice(unit, successor),
-        f"; if the units are unrelated, reconcile {successor.name} first or run ",
-        command("teardown", unit.environment, unit=unit.name),
-    )
-
-
-def _separation_advice(unit: Claimant) -> str:
-    return _SCRIPT_SEPARATION_FIX if unit.is_script else _SEPARATION_FIX
-
-
-def _changes_kind(old: Claimant, new: Claimant) -> bool:
-    return old.address == new.address and old.kind != new.kind
-
-
-def _transfer_advice(old: Claimant, new: Claimant) -> str:
-    """Explain how `new` can take over the resources of `old` without a teardown."""
-    if _changes_kind(old, new):
-        # Retain is advised first, because `nyl state forget` works only after the change is merged. This error also
-        # fails the pull request's plan, which blocks that merge if the plan is a required check.
-        retain = "to change the kind, deploy `deletionPolicy: Retain` with the old kind first"
-        return Sentence(f"{retain} (see {SWITCH_TO_OPENTOFU}); otherwise, ", _hand_over_advice(old))
-    return Sentence(_rename_advice(old, new), _hand_over_advice(old))
-
-
-def _rename_advice(old: Claimant, new: Claimant) -> str:
-    """Return the clause that suggests `movedFrom` or a move to another environment, or "" if neither applies."""
-    new_has_resources = new.applied or (new.uid is not None and established(new.claims))
-    if new_has_resources or old.kind != new.kind:
-        return ""
-    if old.environment == new.environment:
-        return f"if {old.name} was renamed, add `movedFrom: {old.name}` to the spec of {new.name}; "
-    if old.name == new.name:
-        steps = move_steps(old.name, old.environment, new.environment)
-        return Sentence(f"if {old.name} is moving to {new.environment}, ", steps, "; ")
-    return ""
-
-
-def move_steps(unit: str, old: str, new: str) -> str:
-    """Return the steps that move a deployed unit from the environment `old` to `new`.
-
-    The state can only move after the merge. Until then, the holds stop `old` from tearing the unit down and `new` from
-    planning it, so the pull request's check passes.
-    """
-    hold_old = command("hold", old, unit=unit, reason=REASON)
-    hold_new = command("hold", new, unit=unit, reason=REASON)
-    move = command("state move", new, from_environment=old, unit=unit)
-    resume = command("resume", new, unit=unit)
-    steps = Clauses(
-        Sentence(
-            f"(1) if {new} is new, add it to any `github.stages`, merge it without units and run ",
-            command("state init", new),
-        ),
-        Sentence("(2) run ", hold_old, " and ", hold_new),
-        f"(3) merge the new selectors, keeping the Environment {old} and any backend key or resource name; "
-        "new references may need `nyl update github`",
-        Sentence("(4) run ", move),
-        Sentence("(5) run ", resume, ", then ", command("reconcile", new)),
-    )
-    return Sentence("complete the steps of the move: ", steps)
-
-
-def _hand_over_advice(old: Claimant) -> str:
-    return Sentence(
-        "to hand the resources over, run ", forget_command(old), " once a reconcile has recorded that unit as leaving"
-    )

@@ -11,7 +11,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.prepare.sources import Source
-from nyl.engine.resolution.source_checks import _ROLLBACK_RULES, Follows, Rollback, _would_change_nothing, has_pulled
+from nyl.engine.resolution.rollback_check import _ROLLBACK_RULES, Follows, Rollback
+from nyl.engine.resolution.source_checks import _would_change_nothing, has_pulled
 from nyl.engine.rules.ledger import imported_record
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
 from nyl.units.commands.driver import CommandDriver
