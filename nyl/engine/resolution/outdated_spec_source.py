@@ -1,19 +1,25 @@
-"""Find a newer `spec.source` than the checkout's."""
+"""Stop a late job whose checkout has an outdated `spec.source`.
+
+An Environment can *pin* a version with `spec.source.commit`. Suppose that commit 1 on `main` pins version 5, and commit
+2 rolls back by pinning version 4. The late job of commit 1 would deploy version 5 again. Comparing the two versions
+would miss that, because 5 contains 4. `check_spec_source` therefore reads `spec.source` at the tip of `main` too.
+"""
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from msgspec import Struct
 
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.resolution.source_comparison import Comparison
 from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import EnvironmentSource
 
 
 class CheckoutSource(Struct, frozen=True):
-    """An environment's `spec.source` in the checkout. `promoted` maps each promotion path to its commit."""
+    """An environment's `spec.source` as the checkout has `declared` it. `promoted` maps promotion paths to commits."""
 
     workspace: Workspace
     remote: SourceRemote
@@ -25,7 +31,8 @@ class CheckoutSource(Struct, frozen=True):
         """Yield `(ref, tip, pinned commit or None)` for each branch whose `spec.source` is newer than the checkout's.
 
         The default branch is searched first, and then the checkout's branch. The search ends at a tip that is checked
-        out, because the checkout is then up to date.
+        out, because the checkout is then up to date. `as_of` is the commit of nyl's state that the job has read. A tip
+        that was fetched before that read is fetched again.
         """
         head = self.workspace.head
         if head is None:
@@ -63,3 +70,38 @@ class CheckoutSource(Struct, frozen=True):
                 if environment.name == self.environment:
                     return environment.source
         return None
+
+
+def check_spec_source(spec_source: CheckoutSource, comparison: Comparison) -> Diagnostic | None:
+    """Raise NYL-SOURCE-SUPERSEDED if a branch has a newer `spec.source`, and the job would undo its deployment.
+
+    Returns a warning if the deployed history is needed to decide that, but is unavailable.
+    """
+    deployed = comparison.deployed
+    # Searching the branches may fetch, so most runs skip it.
+    if deployed.commit == comparison.commit or not _may_undo_newer_value(spec_source, comparison):
+        return None
+    warning = None
+    for ref, tip, newer_pin in spec_source.newer_on_branches(as_of=deployed.desired):
+        if newer_pin == deployed.commit:
+            raise _outdated_error(comparison, ref, tip, deployed.commit)
+        ancestry = comparison.ancestry  # This fetches. If --worktree made the deployed commit, it has the base instead.
+        if ancestry.is_source_older or newer_pin == ancestry.commit:
+            raise _outdated_error(comparison, ref, tip, ancestry.commit)
+        if ancestry.is_unavailable:
+            warning = comparison.missing_history_warning()
+    return warning
+
+
+def _may_undo_newer_value(spec_source: CheckoutSource, comparison: Comparison) -> bool:
+    if spec_source.declared.commit:
+        return True
+    if spec_source.declared.revision and not comparison.contains_deployed:
+        return True
+    # The default branch may have pinned the deployed commit since. This checkout lacks the pin, and would undo it.
+    return spec_source.is_pinned_upstream(comparison.deployed.commit)
+
+
+def _outdated_error(comparison: Comparison, ref: str, tip: str, replaced: str) -> NylError:
+    relation = f"comes from an outdated `spec.source` (see commit {tip[:12]}) and would replace"
+    return comparison.superseded_error(relation, replaced, comparison.remote.update_step(ref, tip))

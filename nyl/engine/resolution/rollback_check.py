@@ -1,8 +1,40 @@
-"""Decide whether a source commit is a rollback."""
+"""Stop a source commit that would roll back the deployed commit, which it does not contain.
 
-from enum import StrEnum, auto
+Suppose that `main` has the commits 1 and 2, commit 2 is deployed, and a late job runs for commit 1. The source commit
+is then *behind* its branch and lacks a deployed commit of it, so `check_rollback` stops the job. Other cases depend on
+what the environment follows:
 
-from nyl.engine.resolution.source_comparison import Follows, _Comparison
+    The source commit is                      REVISION   PROTECTED_CHECKOUT        ANY_CHECKOUT
+    the tip of a rewritten branch             runs       runs                      runs
+    the tip after a force push back to 1      runs       stops, unless --source    runs
+                                                         had selected commit 2
+    commit 1 in a detached checkout           -          stops                     stops only in CI
+"""
+
+from enum import Enum, StrEnum, auto
+from functools import cached_property
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.manual import OUTAGE
+from nyl.engine.prepare.runners import ci_run
+from nyl.engine.prepare.source_branch import newer_tips
+from nyl.engine.resolution.branch_tips import is_tag_checkout
+from nyl.engine.resolution.source_comparison import Comparison
+from nyl.git.history import search_history, was_on_branch
+from nyl.git.merges import fetch_merge_base
+
+
+class Follows(Enum):
+    """What selects an environment's source commit if the command line does not."""
+
+    PROTECTED_CHECKOUT = auto()
+    """The checkout, whose commit must be on a protected branch: the default branch, unless `protectedRefs` is set."""
+    ANY_CHECKOUT = auto()
+    """The environment sets `allowUnprotectedSource`."""
+    REVISION = auto()
+    """The branch or tag in `spec.source.revision`."""
 
 
 class Rollback(StrEnum):
@@ -10,55 +42,69 @@ class Rollback(StrEnum):
 
     OLDER = "is older than"
     DIVERGED = "does not contain"
-    # The deployed history is unavailable. This only causes a warning, because a lost commit would stop every run.
-    UNKNOWN = auto()
+    UNKNOWN = auto()  # The deployed history is unavailable.
 
 
-def _branch_rollback(comparison: _Comparison) -> Rollback | None:
-    """Reject a source commit that lacks deployed commits of its own branch, as a late job's commit does."""
-    # A commit that is up to date with its branch is allowed, so that users can switch branches or rewrite history.
-    if not comparison.missing_tips:
+def check_rollback(comparison: Comparison, revision: str | None) -> Diagnostic | None:
+    """Raise NYL-SOURCE-SUPERSEDED for a rollback, or warn if that is unknown. `revision` is from `spec.source`."""
+    branch = _SourceBranch(comparison, revision)
+    rollback = _ROLLBACK_RULES[branch.follows](comparison, branch)
+    if rollback is None:
         return None
-    if comparison.is_history_unavailable:
+    if rollback is Rollback.UNKNOWN:
+        return comparison.missing_history_warning()
+    raise comparison.superseded_error(rollback, comparison.ancestry.commit, _next_step(comparison, branch))
+
+
+def _branch_rollback(comparison: Comparison, branch: "_SourceBranch") -> Rollback | None:
+    """Reject a source commit that is behind its branch and lacks deployed commits of it."""
+    # A commit that is not behind is allowed, so that users can switch branches or rewrite history.
+    if not branch.missing_tips:
+        return None
+    if comparison.ancestry.is_unavailable:
         return Rollback.UNKNOWN
-    if not comparison.lacks_deployed_commits:
+    if not branch.has_deployed_commits_that_source_lacks():
         return None
-    return Rollback.OLDER if comparison.is_older else Rollback.DIVERGED
+    return Rollback.OLDER if comparison.ancestry.is_source_older else Rollback.DIVERGED
 
 
-def _protected_checkout_rollback(comparison: _Comparison) -> Rollback | None:
+def _protected_checkout_rollback(comparison: Comparison, branch: "_SourceBranch") -> Rollback | None:
     """Like `_branch_rollback`, but reject an ancestor of the deployed commit even after a force push."""
-    # An offline clone cannot check where the deployed commit came from, so it assumes the source commit's branch.
-    if comparison.is_offline_without_deployed and not comparison.deployed.may_be_override:
-        return Rollback.DIVERGED
-    if comparison.is_history_unavailable:
+    workspace = comparison.workspace
+    is_offline_full_clone = workspace.is_local and not workspace.repository.is_shallow
+    if comparison.ancestry.is_unavailable:
+        # A full clone would have the deployed commit if the source commit contained it. With --local, nyl cannot ask
+        # where that commit came from, so it assumes the same branch, unless --source may have selected it.
+        if is_offline_full_clone and not comparison.deployed.may_be_override:
+            return Rollback.DIVERGED
         return Rollback.UNKNOWN
-    if comparison.is_older:
+    if comparison.ancestry.is_source_older:
         # After a feature branch was deployed with --source, `main` may replace it although `main` is its ancestor.
-        returns_from_override = comparison.deployed.may_be_override and comparison.is_on_branch
+        returns_from_override = comparison.deployed.may_be_override and branch.is_checked_out
         if not returns_from_override:
             return Rollback.OLDER
-    return _branch_rollback(comparison)
+    return _branch_rollback(comparison, branch)
 
 
-def _any_checkout_rollback(comparison: _Comparison) -> Rollback | None:
+def _any_checkout_rollback(comparison: Comparison, branch: "_SourceBranch") -> Rollback | None:
     """Like `_branch_rollback`, for a checkout that may be on any branch, or detached."""
-    # Offline, `missing_tips` may be out of date, so warn about a missing history even if no tip is missing.
-    if comparison.workspace.is_local and comparison.is_history_unavailable:
+    # With --local, the known tips may be outdated, so warn about a missing history even if no tip is missing.
+    if comparison.workspace.is_local and comparison.ancestry.is_unavailable:
         return Rollback.UNKNOWN
     # A person who detached HEAD chose this commit, whereas a branch or a CI job can be outdated by accident.
-    if comparison.is_detached_outside_ci:
+    if ci_run(comparison.workspace.environ) is None and branch.is_detached:
         return None
     # This CI job is detached at a commit that is not a branch's tip, as in the rerun of an old job.
-    if not comparison.is_on_branch:
-        if comparison.is_history_unavailable:
+    if not branch.is_checked_out:
+        if comparison.ancestry.is_unavailable:
             return Rollback.UNKNOWN
-        return Rollback.OLDER if comparison.is_older else None
-    # For a detached checkout, `missing_tips` refers to the default branch. A feature branch may lack its commits.
-    is_feature_branch_tip = comparison.is_detached and comparison.missing_tips and comparison.is_older is False
-    if is_feature_branch_tip:
-        return None
-    return _branch_rollback(comparison)
+        return Rollback.OLDER if comparison.ancestry.is_source_older else None
+    # A detached checkout is compared with the default branch. The tip of a feature branch may lack its commits.
+    if branch.is_detached and branch.missing_tips:
+        ancestry = comparison.ancestry
+        if not ancestry.is_unavailable and not ancestry.is_source_older:
+            return None
+    return _branch_rollback(comparison, branch)
 
 
 _ROLLBACK_RULES = {
@@ -66,3 +112,94 @@ _ROLLBACK_RULES = {
     Follows.PROTECTED_CHECKOUT: _protected_checkout_rollback,
     Follows.ANY_CHECKOUT: _any_checkout_rollback,
 }
+
+
+class _SourceBranch(Struct, frozen=True, dict=True):
+    """The source commit's branch: `revision`, a protected branch that contains the commit, or the checkout's branch."""
+
+    comparison: Comparison
+    revision: str | None
+
+    @property
+    def follows(self) -> Follows:
+        if self.revision is not None:
+            return Follows.REVISION
+        is_unprotected = self.comparison.environment.allow_unprotected_source
+        return Follows.ANY_CHECKOUT if is_unprotected else Follows.PROTECTED_CHECKOUT
+
+    @property
+    def is_detached(self) -> bool:
+        return self.comparison.remote.checkout_branch is None
+
+    @cached_property
+    def is_checked_out(self) -> bool:
+        """Whether the checkout is on a branch, or detached at a branch's tip."""
+        comparison = self.comparison
+        return not self.is_detached or comparison.remote.is_branch_tip(comparison.commit, comparison.deployed.desired)
+
+    @cached_property
+    def missing_tips(self) -> dict[str, str]:
+        """The branch's tips that the source commit lacks, with their refs, such as `{commit 2: "refs/heads/main"}`."""
+        return {tip: ref for tip, ref in self._fetch_tips().items() if not self.comparison.source_contains(tip)}
+
+    def _fetch_tips(self) -> dict[str, str]:
+        """Map the branch's tips to their refs. With --local, it can have both a local and a remote-tracking tip."""
+        remote = self.comparison.remote
+        as_of = self.comparison.deployed.desired  # A tip that was fetched before this state was read is fetched again.
+        if self.revision:
+            preferred = remote.revision_tips(self.revision, as_of)[:1]  # A branch precedes a tag of the same name.
+            return dict.fromkeys(preferred, self.revision)
+        protected: dict[str, str] = {}
+        if self.follows is Follows.PROTECTED_CHECKOUT:
+            protected = newer_tips(remote, self.comparison.environment, self.comparison.commit, as_of)
+        if not self._may_have_unpushed_commits:
+            return protected
+        # No protected branch contains an unpushed commit, so add the checkout's branch, or else the default branch.
+        ref = remote.checkout_branch or remote.default_pattern
+        tips = protected | dict.fromkeys(remote.current_tips(ref, as_of=as_of), ref)
+        # With --local, nyl's own last fetch of the default branch may be newer than Git's. It comes first, because
+        # the advice names the first tip.
+        if self.comparison.workspace.is_local and ref == remote.default_pattern:
+            return dict.fromkeys(remote.known_tips(["HEAD"]), ref) | tips
+        return tips
+
+    def has_deployed_commits_that_source_lacks(self) -> bool:
+        """Return whether a missing tip contains a deployed commit that the source commit has lost by accident."""
+        refs = self.comparison.remote.refs
+        deployed = self.comparison.ancestry.commit
+        if self.comparison.source_contains(deployed):
+            return False
+        for tip in self.missing_tips:
+            last_deployed = fetch_merge_base(refs, tip, deployed)  # the branch's newest commit that is deployed
+            if last_deployed is None or search_history(refs, last_deployed, tips=[self.comparison.commit]):
+                continue
+            if not self._is_unpushed_rewrite(last_deployed, tip):
+                return True
+        return False
+
+    def _is_unpushed_rewrite(self, lost: str, tip: str) -> bool:
+        """Return whether the source commit lacks `lost` on purpose, after an amend or a rebase that is not pushed."""
+        if not self._may_have_unpushed_commits:
+            return False
+        if self.comparison.fetch_ancestry(tip).is_source_older or self.comparison.ancestry.is_source_older:
+            return False  # A commit that is merely behind has rewritten nothing.
+        # A local commit in a clone that has never pulled `lost` is outdated, not a rewrite.
+        return was_on_branch(self.comparison.workspace.repository, lost, self.missing_tips[tip])
+
+    @property
+    def _may_have_unpushed_commits(self) -> bool:
+        return self.follows is Follows.ANY_CHECKOUT or self.comparison.workspace.is_local
+
+
+def _next_step(comparison: Comparison, branch: _SourceBranch) -> str:
+    """Return the advice for getting a source commit that is not a rollback."""
+    if branch.follows is Follows.REVISION:
+        return "try again"
+    if is_tag_checkout(comparison.workspace, comparison.remote, comparison.commit):
+        return f"check out a tag that contains {comparison.ancestry.commit} and try again"
+    if branch.missing_tips:
+        tip, ref = next(iter(branch.missing_tips.items()))
+        return comparison.remote.update_step(ref, tip)
+    if comparison.workspace.is_local:
+        return f"get the deployed commit, for example as a bundle ({OUTAGE}#1-choose-a-clone), and try again"
+    return f"run `git merge {comparison.ancestry.commit}`, push and try again"

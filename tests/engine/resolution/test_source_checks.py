@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 from msgspec import Struct
-from msgspec.structs import asdict
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -13,6 +12,7 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.sources import Source
 from nyl.engine.resolution.rollback_check import _ROLLBACK_RULES, Follows, Rollback
 from nyl.engine.resolution.source_checks import _would_change_nothing, has_pulled
+from nyl.engine.resolution.source_comparison import Ancestry
 from nyl.engine.rules.ledger import imported_record
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
 from nyl.units.commands.driver import CommandDriver
@@ -355,10 +355,10 @@ class Facts(Struct):
         (PROTECTED, Facts(is_older=True, may_be_override=True), None),
         (PROTECTED, Facts(is_older=True, may_be_override=True, is_on_branch=False), Rollback.OLDER),
         (PROTECTED, Facts(is_offline_without_deployed=True), Rollback.DIVERGED),
-        (PROTECTED, Facts(is_offline_without_deployed=True, may_be_override=True), None),
+        (PROTECTED, Facts(is_offline_without_deployed=True, may_be_override=True), Rollback.UNKNOWN),
         (PROTECTED, Facts(lacks_deployed_commits=True), Rollback.DIVERGED),
         (ANY, Facts(is_older=True), None),
-        (ANY, Facts(is_offline_without_deployed=True), None),
+        (ANY, Facts(is_offline_without_deployed=True), Rollback.UNKNOWN),
         (ANY, Facts(is_on_branch=False), None),
         (ANY, Facts(is_older=True, is_on_branch=False), Rollback.OLDER),
         (ANY, Facts(is_older=True, is_on_branch=False, is_detached_outside_ci=True, lacks_deployed_commits=True), None),
@@ -375,16 +375,23 @@ class Facts(Struct):
 def test_a_commit_that_lacks_deployed_commits_is_rejected(
     follows: Follows, facts: Facts, expected: Rollback | None
 ) -> None:
+    is_local = facts.is_offline_without_deployed
+    environ = {} if facts.is_detached_outside_ci else {"CI": "true"}
     comparison = SimpleNamespace(
-        follows=follows,
-        workspace=SimpleNamespace(is_local=False),
+        workspace=SimpleNamespace(is_local=is_local, repository=SimpleNamespace(is_shallow=False), environ=environ),
         deployed=facts,
-        is_history_unavailable=facts.is_older is None,
-        **asdict(facts),
+        ancestry=Ancestry("deployed", bool(facts.is_older), is_unavailable=facts.is_older is None or is_local),
     )
-    assert _ROLLBACK_RULES[follows](comparison) is expected
+    branch = SimpleNamespace(
+        is_checked_out=facts.is_on_branch,
+        is_detached=facts.is_detached or not facts.is_on_branch,
+        missing_tips=facts.missing_tips,
+        has_deployed_commits_that_source_lacks=lambda: facts.lacks_deployed_commits,
+    )
+    assert _ROLLBACK_RULES[follows](comparison, branch) is expected
 
 
 def test_an_offline_checkout_without_the_deployed_history_needs_no_branch() -> None:
-    comparison = SimpleNamespace(follows=ANY, workspace=SimpleNamespace(is_local=True), is_history_unavailable=True)
-    assert _ROLLBACK_RULES[ANY](comparison) is Rollback.UNKNOWN
+    ancestry = Ancestry("deployed", is_source_older=False, is_unavailable=True)
+    comparison = SimpleNamespace(workspace=SimpleNamespace(is_local=True), ancestry=ancestry)
+    assert _ROLLBACK_RULES[ANY](comparison, None) is Rollback.UNKNOWN
