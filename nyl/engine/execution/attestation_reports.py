@@ -10,7 +10,7 @@ from nyl.engine.model.results import AttestationReport, AttestationStatus, UnitR
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.attestation_advice import failed_attestations, outdated_attestations
-from nyl.engine.rules.attestation_status import declared_statuses
+from nyl.engine.rules.attestation_status import declared_attestation_reports
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
 
@@ -27,7 +27,9 @@ class AttestationReports(Struct, frozen=True):
         unit = self.units.get(name)
         if unit is None or "attestations" not in unit.rendered.spec:
             return ()
-        reports = declared_statuses(unit.rendered.spec, self.ledger.attestations.of(name), unit.rendered.kind)
+        reports = declared_attestation_reports(
+            unit.rendered.spec, self.ledger.attestations.of(name), unit.rendered.kind
+        )
         is_due = self._is_due(name, reports)
         needs_approval = needs_approval_to_rerun(unit)
         return tuple(replace(report, is_due=is_due, needs_approval=needs_approval) for report in reports)

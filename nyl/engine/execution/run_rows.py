@@ -24,7 +24,7 @@ from nyl.engine.model.results import Result, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.resolver import Resolution
-from nyl.engine.rules.decision import DecisionStatus, failure_stop, is_uncertain, with_category
+from nyl.engine.rules.decision import DecisionStatus, failure_stop, is_uncertain, with_terraform_failure_flags
 from nyl.engine.rules.ledger import Ledger
 from nyl.state.model.documents import ConditionState, ObservedUnit
 from nyl.units.outcomes import Failed, Succeeded, Uncertain
@@ -92,7 +92,7 @@ def finished_row(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
         )
     if isinstance(outcome, Uncertain) and outcome.category:
         # A category marks a retry as unsafe, as when Terraform could not save its state. It determines the fix.
-        return replace(row, stop=with_category(Stop(Cause.UNCERTAIN, ended.error), outcome.category))
+        return replace(row, stop=with_terraform_failure_flags(Stop(Cause.UNCERTAIN, ended.error), outcome.category))
     if ended.result is Result.UNCERTAIN:
         return replace(row, stop=uncertain_stop(ended.error, recovers=recovers))
     if ended.result is Result.TEARING_DOWN:

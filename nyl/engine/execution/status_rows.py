@@ -12,7 +12,7 @@ from nyl.engine.execution.unit_reports import base_row, condition_stop, describe
 from nyl.engine.model.results import AttestationReport, UnitReport, UnitState
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.resolution.resolver import Resolution
-from nyl.engine.rules.attestation_status import declared_statuses, undeclared_reports
+from nyl.engine.rules.attestation_status import declared_attestation_reports, undeclared_reports
 from nyl.engine.rules.decision import DecisionStatus, is_uncertain
 from nyl.engine.rules.drift import health_of
 from nyl.engine.rules.exec_repairs import describe_repair, repair_of
@@ -112,6 +112,6 @@ def _receipt_status(name: str, resolution: Resolution, ledger: Ledger) -> str:
 
 def _status_attestations(unit: CheckedUnit, ledger: Ledger) -> tuple[AttestationReport, ...]:
     """Return the attestations that a unit declares or, without any, those that its driver has reported."""
-    declared = declared_statuses(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
+    declared = declared_attestation_reports(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
     reports = declared or undeclared_reports(ledger.observed_of(unit.name), ledger.snapshot)
     return tuple(replace(report, needs_approval=needs_approval_to_rerun(unit)) for report in reports)

@@ -27,7 +27,7 @@ from nyl.core.text import enumerated
 from nyl.engine.model.results import AttestationReport, Result
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.attestation_status import document_reports, environment_names
+from nyl.engine.rules.attestation_status import document_reports, environment_attestation_names
 from nyl.engine.rules.drift import DRIFTED
 from nyl.state.model import renaming
 from nyl.state.model.attestations import (
@@ -411,7 +411,7 @@ class SettledVersion:
 
 def _declared(record: EnvironmentRecord | None, units: Mapping[str, DesiredUnit]) -> dict[str, tuple[str, ...]]:
     declared = {unit: declared_names(document.spec) for unit, document in units.items()}
-    declared[ENVIRONMENT_SCOPE] = environment_names(record)
+    declared[ENVIRONMENT_SCOPE] = environment_attestation_names(record)
     return {scope: names for scope, names in declared.items() if names}
 
 

@@ -95,7 +95,7 @@ class RemovalEvidence:
         policy = decide_policy(
             newest=newest_policies,
             recorded=[(document.source_commit, recorded_policy)],
-            inherits_retain=has_inherited_retain,
+            teardown_supersedes=has_inherited_retain,
         )
         # A Retain under the unit's former name overrides that result.
         if self._is_retained_under_former_name(document):

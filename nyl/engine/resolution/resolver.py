@@ -747,7 +747,7 @@ class Resolver:
             recovery,
             self.ledger.inspected.get(unit.name),
             attempted=self.ledger.has_attempt(unit.name),
-            retries=self._rules.retries,
+            always_retries=self._rules.retries,
         )
         decision = decide_rerun(decision, inputs, observed)
         if self._rotated_secrets is None:

@@ -119,9 +119,11 @@ def reverted_changes(earlier: Sequence[UnitVersion], source: UnitVersion, later:
     restored: set[str] = set()
     for version in earlier:
         restored.update(missing_changes(before=version, after=source, other=later))
-    # With `other` equal to `before`, every change counts as missing, so this lists all changes of the run.
-    run_changes = missing_changes(before=deployed, after=source, other=deployed)
-    return tuple(change for change in run_changes if change in restored)
+    return tuple(change for change in _changes(deployed, source) if change in restored)
+
+
+def _changes(before: UnitVersion, after: UnitVersion) -> tuple[str, ...]:
+    return missing_changes(before, after, other=before)  # `before` lacks every change
 
 
 def superseded_error(environment: str, source: str, tip: str, undone: list[str]) -> NylError:
@@ -135,17 +137,19 @@ def superseded_error(environment: str, source: str, tip: str, undone: list[str])
     )
 
 
-def tip_warning(environment: str, message: str, unit: str | None = None) -> Diagnostic:
-    """Build the warning that this run skips a unit's destructive work, and leaves it to the run for the tip.
-
-    Without `unit`, the warning reports that the tip is invalid: its configuration has an error, so its own run fails.
-    """
-    fix = newer_commit_step(environment) if unit else invalid_tip_step(environment)
+def tip_warning(environment: str, message: str, unit: str) -> Diagnostic:
+    """Build the warning that this run skips a unit's destructive work, and leaves it to the run for the tip."""
+    fix = newer_commit_step(environment)
     return Diagnostic(Code.SOURCE_SUPERSEDED, message, fix, Severity.WARNING, environment, unit)
 
 
+def invalid_tip_warning(environment: str, message: str) -> Diagnostic:
+    """Build the warning that the tip's configuration has an error, so that its own run fails. It names no unit."""
+    return Diagnostic(Code.SOURCE_SUPERSEDED, message, invalid_tip_step(environment), Severity.WARNING, environment)
+
+
 def with_invalid_tip_fix(environment: str, diagnostics: Sequence[Diagnostic]) -> Sequence[Diagnostic]:
-    """If one `tip_warning` reports an invalid tip, make all of them advise correcting the tip."""
+    """If there is an `invalid_tip_warning`, make each `tip_warning` advise correcting the tip too."""
     tip_warnings = [each for each in diagnostics if each.code is Code.SOURCE_SUPERSEDED]
     is_tip_invalid = any(each.unit is None for each in tip_warnings)
     if not is_tip_invalid:

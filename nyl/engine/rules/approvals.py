@@ -156,7 +156,11 @@ def _inputs_differ_stop(need: Stop | None) -> Stop:
 
 
 def is_stricter(policy: ApprovalPolicy | None, other: ApprovalPolicy | None) -> bool:
-    """Return whether `policy` stops an execution that `other` allows, as by adding `requireDigest: true`."""
+    """Return whether `policy` stops an execution that `other` allows, as by adding `requireDigest: true`.
+
+    `bind: plan` makes an approval valid for one change digest, not for an execution key. That is checked once the plan
+    exists. `requireDigest` also makes the person enter the digest.
+    """
     if policy is None:
         return False
     if other is None:

@@ -24,7 +24,7 @@ class ApproverIdentity(StrEnum):
     VERIFIED = "verified"
     """From an `ApproverLookup`, such as the CI system's API."""
     UNVERIFIED = "unverified"
-    """No reviewer of the CI run is known. `by` is whoever started a manual run on GitHub, and otherwise empty."""
+    """No reviewer of the CI run is known. `by` is empty, but GitHub's lookup sets it to who started a manual run."""
 
 
 class ApproverQuery(Struct, frozen=True):

@@ -2,7 +2,11 @@
 
 If the test `qa` of `smoke` has failed, `failed_attestations` advises deploying a corrected version, or repeating the
 test. `retest_step` chooses the command for that: `nyl attest` if no driver reports the result (`external`),
-`nyl reconcile` if the next run repeats the test anyway (`is_due`), and otherwise `nyl verify` or --reapply.
+`nyl reconcile` if the next run repeats the test anyway (`is_due`), and otherwise `nyl verify` or --reapply. A
+driver may run its tests only during an execution, and then `nyl verify` reports no result.
+
+A pass of `smoke` is *outdated* once its dependency `web` runs again. A reconcile can repeat the test by executing
+`smoke`, if that is safe (`idempotent`), needs no `approval`, and `smoke` depends on `web` with `rerun: true`.
 """
 
 from collections.abc import Collection, Iterable, Iterator

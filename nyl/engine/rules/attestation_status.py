@@ -5,6 +5,8 @@ If `smoke` declares `qa`, and `web` has run since it passed, `unit_attestation_r
 
 A `document` stores results. They count only for its *subject*: the unit's receipt, or all receipts of the environment.
 A unit's driver reports its results, except for the *external* ones, which `nyl attest` records.
+
+`declared_attestation_reports` reads the names from a spec, and `document_reports` their results from a document.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -34,7 +36,7 @@ def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[Attest
     """Return the status of a stored unit's declared attestations, or else of those that its driver reported."""
     desired = snapshot.desired.get(unit)
     document = document_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
-    declared = declared_statuses(desired.spec, document, desired.unit.kind) if desired else ()
+    declared = declared_attestation_reports(desired.spec, document, desired.unit.kind) if desired else ()
     return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
 
 
@@ -43,7 +45,7 @@ def environment_attestation_reports(
 ) -> tuple[AttestationReport, ...]:
     """Return the status of an environment's own attestations. `names` defaults to those that it declares."""
     if names is None:
-        names = environment_names(snapshot.environment_record)
+        names = environment_attestation_names(snapshot.environment_record)
     record = snapshot.environment_record
     subject = None
     if names and record and (receipts := receipts_digest(snapshot.observed, record.ownership)):
@@ -52,7 +54,9 @@ def environment_attestation_reports(
     return attestation_reports(names, results, external=names)
 
 
-def declared_statuses(spec: Data, document: Attestations | None, kind: str = "") -> tuple[AttestationReport, ...]:
+def declared_attestation_reports(
+    spec: Data, document: Attestations | None, kind: str = ""
+) -> tuple[AttestationReport, ...]:
     """Return the status of the attestations that a unit's spec declares, given the document for its receipt."""
     names = declared_names(spec)
     reports = document_reports(names, document, declared_names(spec, external=True)) if names else ()
@@ -97,7 +101,7 @@ def undeclared_reports(latest: ObservedUnit | None, snapshot: StateSnapshot) -> 
     )
 
 
-def environment_names(record: EnvironmentRecord | None) -> tuple[str, ...]:
+def environment_attestation_names(record: EnvironmentRecord | None) -> tuple[str, ...]:
     """Return the names of the attestations that the stored Environment declares."""
     return resources.environment_attestations(record.document) if record else ()
 

@@ -3,10 +3,12 @@
 If the reviewed plan resizes `db`, and the fresh one also deletes a disk, `describe_excess` returns "it would also
 delete ...". A plan with the reviewed digest has no excess. Any other is compared in as much detail as both plans have:
 
-    Both plans have                The fresh plan may have
-    actions and attribute values   the reviewed actions, with the reviewed values, or any where those were unknown
-    only actions                   the reviewed actions, but no change at all if a digest was reviewed
-    no list of actions             anything, unless a digest or an action was reviewed
+    Both plans list      The reviewed plan     The fresh plan may have
+    actions and values   is any plan           the reviewed actions and values; an unknown value matches any
+    only actions         is provisional        the reviewed actions
+                         has a digest          no change, because only that digest could confirm the values
+    neither              is provisional        anything, unless the provisional plan listed an action
+                         has a digest          only that digest
 
 A secret in an address or an attribute's name is *masked*, as in `disk.data["***"]`. In another plan, the same text
 could mean another object, so it matches only if the whole plan is unchanged. The exception is an address with a suffix
@@ -29,35 +31,27 @@ _NEW_OBJECT = (ResourceAction.CREATE, ResourceAction.REPLACE)
 
 
 class Ceiling(Struct, frozen=True):
-    """The most that a unit's plan may do.
-
-    For a reviewed Terraform plan, `digest`, `resources`, `values` and `key` describe that plan. `newer_commit` tightens
-    the limit, and the fields that start with `ignores_` or `accepts_` relax it.
-    """
+    """The most that a unit's plan may do. The reviewed plan usually comes from `nyl reconcile --plan FILE`."""
 
     digest: str | None = None
     """The reviewed change digest. A provisional plan has none."""
     resources: tuple[ResourceChange, ...] | None = None
     """The reviewed resource actions, or None if the reviewed plan does not list them."""
     is_unplanned: bool = False
-    """Whether the unit had no plan to review, not even a provisional one.
-
-    Only its destructions and one-time operations (see `guarded`) then wait.
-    """
+    """Whether planning failed, so that nothing was reviewed. Only `destructions_and_invocations` are then an excess."""
     ignores_updates: bool = False
     """Whether any creation or in-place update is allowed, because a provisional plan's inputs have since changed."""
     values: ResourceValues | None = None
-    """The reviewed attribute values."""
     key: str = ""
     """The reviewed execution key."""
-    newer_commit: str = ""
-    """If a newer commit may need the resources, the message about it. No approval then allows a destruction."""
+    newer_commit_message: str = ""
+    """Set for a late job. It may destroy nothing, because a newer commit may need the resources, and prints this."""
     accepts_key: bool = False
-    """Whether a script whose plan differs each time may run because it has the reviewed `key`."""
+    """Whether the reviewed `key` is enough, as for a script whose plan prints the time and so never matches."""
     ignores_values: bool = False
-    """Whether no person saw `values`, so that only the names of their attributes count."""
+    """Whether CI applies a plan that no person saw. The attributes in `values` may then get any value."""
     ignores_copied_digest: bool = False
-    """Whether a digest that CI copied from the plan as an approval need not match, because no person saw that plan."""
+    """In that case, whether the plan may also differ from the digest that CI copied from it to --approve."""
 
 
 def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
@@ -65,7 +59,7 @@ def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
     if has_reviewed_digest(planned, ceiling):
         return ""
     if ceiling.is_unplanned:
-        listed = enumerated(guarded(planned.resources or ()) or planned.destructions or ())
+        listed = enumerated(destructions_and_invocations(planned.resources or ()) or planned.destructions or ())
         return f"it had no plan or preview, and it would {listed}" if listed else ""
     # From here on, the reviewed plan has another digest, or is provisional and has none. If either plan lists no
     # resource actions, the two cannot be compared in detail, so a reviewed digest or action counts as exceeded.
@@ -83,14 +77,13 @@ def has_reviewed_digest(planned: Planned, ceiling: Ceiling) -> bool:
     """Return whether a plan is exactly the reviewed one."""
     if ceiling.digest is None:
         return False
-    # An earlier nyl version may have made the review. Its digest may lack the execution key, so also try adding that.
-    # `former_digest` is the digest that an earlier version prints for the fresh plan.
-    reviewed_digests = {ceiling.digest, keyed_digest(ceiling.digest, ceiling.key)}
-    return not reviewed_digests.isdisjoint((planned.digest, planned.former_digest))
+    # An earlier nyl version may have made the review. It printed `former_digest` for the fresh plan, or a digest that
+    # does not include the execution key yet, so that it matches once the key is added.
+    fresh_digests = (planned.digest, planned.former_digest)
+    return ceiling.digest in fresh_digests or keyed_digest(ceiling.digest, ceiling.key) in fresh_digests
 
 
 def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceiling) -> str:
-    """Describe the changes that were not reviewed, in a plan whose values are not compared."""
     if ceiling.ignores_updates:
         changes = [change for change in changes if not _creates_or_updates(change)]
     if added := describe_extra_changes(changes, ceiling.resources or ()):
@@ -100,13 +93,12 @@ def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceili
 
 
 def _describe_excess_by_value(planned: Planned, ceiling: Ceiling, reviewed_values: ResourceValues) -> str:
-    """Describe the changes that were not reviewed, or that do not set the reviewed values."""
     if ceiling.ignores_values:
         reviewed_values = {address: _with_any_values(attributes) for address, attributes in reviewed_values.items()}
     parts = list[str]()
     if added := describe_extra_changes(planned.resources or (), _reviewed_changes(planned, ceiling)):
         parts.append(f"it would also {added}")
-    if altered := enumerated(altered_attributes(planned, ceiling, reviewed_values)):
+    if altered := enumerated(differing_pointers_by_address(planned, ceiling, reviewed_values)):
         parts.append(f"the planned values changed for {altered}")
     return "; ".join(parts)
 
@@ -120,8 +112,10 @@ def describe_extra_changes(changes: Iterable[ResourceChange], covered: Iterable[
     return enumerated(extra)
 
 
-def altered_attributes(planned: Planned, ceiling: Ceiling, reviewed: ResourceValues | None) -> dict[str, list[str]]:
-    """Return the attributes of the reviewed changes that do not get their reviewed values, by address."""
+def differing_pointers_by_address(
+    planned: Planned, ceiling: Ceiling, reviewed: ResourceValues | None
+) -> dict[str, list[str]]:
+    """Return the attributes that do not get their reviewed values, such as `{"aws_instance.web": ["/ami"]}`."""
     if reviewed is None or planned.values is None or ceiling.ignores_updates:
         return {}
     created = _created_addresses(ceiling)
@@ -140,17 +134,18 @@ def differing_attributes(planned: Planned, ceiling: Ceiling) -> tuple[str, ...]:
     Reports show only the start of the list. Suppose that 20 functions have a new build time, and one has a new image.
     So that the image is shown, each attribute's first occurrence comes before any repetition.
     """
-    if not planned.outline:  # the plan's digest covers no values
+    # A driver reports an outline only if its digest covers values. Otherwise, no value explains a differing digest.
+    if not planned.outline:
         return ()
     occurrences = Counter[str]()
     attributes = []
-    for address, pointers in altered_attributes(planned, ceiling, ceiling.values).items():
+    for address, pointers in differing_pointers_by_address(planned, ceiling, ceiling.values).items():
         occurrences.update(pointers)
         attributes += [(occurrences[pointer], field_path(pointer, address)) for pointer in pointers]
     return tuple(name for _, name in sorted(attributes))
 
 
-def guarded(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
+def destructions_and_invocations(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
     """Return the changes that a person must see first: destructions, and one-time operations (Terraform `action`s)."""
     return tuple(change for change in changes if change.is_destructive or change.action is ResourceAction.INVOKE)
 
@@ -178,13 +173,13 @@ def _created_addresses(ceiling: Ceiling) -> set[str]:
 
 
 def _creates_or_updates(change: ResourceChange) -> bool:
-    """Return whether a change is a creation, an update, or a routine replacement, which counts as an update."""
+    """Return whether a change is a creation, an update, or a replacement that counts as one (`routineReplacements`)."""
     return change.action in _CREATE_OR_UPDATE or change.routine
 
 
 def _has_masked_address(change: ResourceChange) -> bool:
-    # nyl sets `plan` to the plan's digest when it masks the address, so that no change of another plan equals this one.
-    return bool(change.plan)
+    plan_digest = change.plan  # Only a masked change has it, so that it equals no change of another plan.
+    return bool(plan_digest)
 
 
 def _differing_pointers(

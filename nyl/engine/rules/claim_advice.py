@@ -1,4 +1,8 @@
-"""Advise how to resolve a conflict between two units' claims."""
+"""Advise how to resolve a conflict between two units' claims.
+
+If `database` claims the Terraform state of `db`, nyl cannot know why. The advice covers each cause: `db` was renamed
+or moved, the units need separate resources, or `db` should hand its resources over.
+"""
 
 from nyl.core.manual import SWITCH_TO_OPENTOFU
 from nyl.core.sentences import REASON, Clauses, Sentence, command

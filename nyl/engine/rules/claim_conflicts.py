@@ -1,17 +1,12 @@
 """Reject the execution or teardown of a unit that claims another unit's resource.
 
 If `dev/db` has applied a Terraform state, and `prod/db` has the same backend key, `execution_error` rejects `prod/db`.
+Each is a `Claimant`, from a commit or from nyl's state. The state's `dev/db` has a receipt, so it is `applied`:
 
-    On validation         `duplicate_errors`: two units declare the same resource.
-    Before an execution   `execution_error`: another unit owns the resource.
-                          `adoption_error`: it already exists, and another unit declares it too.
-    Before a teardown     `teardown_error`: another unit owns or declares it.
-                          `successor_error`: a new unit may be the same unit under another name.
-    Before either         `preview_adoption_error`: a preview would use resources that it did not create.
+    Claimant("dev", "db", "Terraform", claims={"s3://a/db": "lineage 4f2a, serial 5"}, applied=True)
 
-The checks compare the claims that a unit has recorded (`unit.claims`), is about to use (`wanted`), or sees at run time
-(`found`) with those of the units in any environment's state (`owners`) or in a commit (`declared`). A claim is
-*established* if its resource is known to have existed, and is otherwise only *reserved*.
+That claim is *established*, because its resource is known to have existed. Until then, it is only *reserved*, and its
+value is "". `owners` are the units in any environment's state, and `declared` are those in the source commit.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -67,8 +62,8 @@ def execution_error(
     in_preview: bool = False,
     declared: Declarations | None = None,
 ) -> NylError | None:
-    """Reject an execution on a resource that another unit owns. `declared` is from the source commit."""
-    # A unit that has already applied these resources is blocked only by an owner that has had resources too.
+    """Reject an execution on a resource that another unit owns. `unit` is about to use the `wanted` claims."""
+    # If `dev/db` has applied these resources, they are its own. A mere reservation by `prod/db` must not block it.
     has_applied_all_wanted = unit.applied and wanted.keys() <= established(unit.claims).keys()
     if has_applied_all_wanted:
         owners = filter(_has_had_resources, owners)
@@ -87,7 +82,7 @@ def execution_error(
 
 
 def adoption_error(unit: Claimant, found: Claims, declared: Iterable[Claimant]) -> NylError | None:
-    """Reject the first use of an existing resource that another unit also declares. It may belong to either unit."""
+    """Reject the first use of a resource that the driver has `found`, if another unit declares it and may own it."""
     already_used = established(unit.claims)
     existing = {name: instance_id for name, instance_id in found.items() if instance_id}  # a reserved one has no ID
     adopted = {name: instance_id for name, instance_id in existing.items() if name not in already_used}
@@ -95,13 +90,11 @@ def adoption_error(unit: Claimant, found: Claims, declared: Iterable[Claimant]) 
 
 
 def is_new_to(unit: Claimant, found: Claims) -> bool:
-    """Return whether a preview's unit meets the `found` resources for the first time.
-
-    That is so if `found` has at least one resource, the unit has reserved none of them, and it has no established
-    claim at all. An established claim is instead compared with the resource, in `claim_continuity.py`.
-    """
+    """Return whether a preview's unit meets the `found` resources for the first time, as in its first run."""
+    # A unit that has had resources is checked for having lost them instead.
     if not found or established(unit.claims):
         return False
+    # A run that reserved `s3://a/db` and then died may have created it.
     return found.keys().isdisjoint(unit.claims or {})
 
 
@@ -138,7 +131,8 @@ def successor_error(
     """Reject a teardown while a new unit that has not run yet may be the same unit under another name.
 
     Suppose that `db` is renamed to `database` without `movedFrom`. The teardown of `db` would destroy the resources
-    that `database`, its *successor*, is meant to use. `before` has the declarations at `db`'s recorded source commit.
+    that `database`, its *successor*, is meant to use. `before` has the units of the commit at which `db` last ran, by
+    `Claimant.declaration`, which is `(environment, name, kind)`.
     """
     successor = _find_successor(unit, before, declared, owners)
     if successor is None:
@@ -152,15 +146,15 @@ def _find_successor(
 ) -> Claimant | None:
     """Return the first new unit without resources that resembles the leaving one, or may have the same claims."""
     owners = list(owners)
-    leaving_sources = before.get(leaving.declaration, leaving).sources
-    refused_units = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
+    leaving_sources = before.get(leaving.declaration, leaving).sources  # its source directories, such as its module
+    lost_a_conflict = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
     for unit in unproven_units(leaving, before, declared, owners):
         # A module that moves to another environment keeps its name. Without a source directory, a name shows nothing.
         has_same_name = unit.sources and unit.name == leaving.name
         has_same_source = unit.sources & leaving_sources
-        # Either the new unit's claims are only known at run time, or it was refused a resource that another unit owns.
-        # In both cases, it may want the leaving unit's resources.
-        may_have_same_claims = unit.claims is None or unit.declaration in refused_units
+        # The new unit may want the same resources if its claims are only known at run time (None), or if an ownership
+        # check has stopped its last attempt.
+        may_have_same_claims = unit.claims is None or unit.declaration in lost_a_conflict
         if has_same_name or has_same_source or may_have_same_claims:
             return unit
     return None
@@ -171,11 +165,10 @@ def unproven_units(
 ) -> list[Claimant]:
     """Return the new units that may still turn out to use the resources of a unit that is about to be torn down.
 
-    A unit is new if it is not in `before`, the declarations when the `leaving` unit last ran. A new unit is *proven* to
-    have other resources once it has a receipt or an established claim.
+    A unit is new if it is not in `before`. A receipt or an established claim *proves* that it has other resources.
     """
     added = (unit for unit in declared if unit.declaration not in before and not leaving.is_same_unit(unit))
-    # A script's claims are exact before it runs, so a script needs no such proof.
+    # A script's claims are exact before it runs, so it needs no such proof. Nor is another kind a renamed script.
     new_units = [unit for unit in added if not unit.is_script]
     if not new_units or leaving.is_script:
         return []

@@ -3,12 +3,14 @@
 Suppose that `db` has recorded the claim `{"s3://a/db": "lineage 4f2a, serial 5"}`. The lineage is the *instance id*
 of its Terraform state, and the *serial* increases with each change. Before `db` runs, its driver reports what it has
 `found`. `continuity_error` accepts that lineage at any location, but not another lineage, none, or a lower serial.
+
+A resource that does not exist is found as "". A recorded claim is `UNKNOWN_ID` if nyl did not record its id.
 """
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Sentence
-from nyl.engine.rules.claims import Claimant, claim_error, established, forget_command, instance_ids
+from nyl.engine.rules.claims import UNKNOWN_ID, Claimant, claim_error, established, forget_command, instance_ids
 from nyl.state.model.documents import Claims
 from nyl.units.claims import split_serial
 
@@ -22,7 +24,7 @@ def continuity_error(unit: Claimant, found: Claims) -> NylError | None:
     expected = established(unit.claims)  # the claims on resources that are known to have existed
     # An older nyl release applied the unit without recording claims. Its configured resources must at least exist.
     if unit.claims is None and unit.applied:
-        expected = dict.fromkeys(found, None)
+        expected = dict.fromkeys(found, UNKNOWN_ID)
     for resource, instance in instance_ids(expected).items():
         if not _is_found(resource, instance, found):
             return _changed_error(unit, resource, instance, found)
@@ -34,11 +36,11 @@ def _is_found(resource: str, instance: str | None, found: Claims) -> bool:
     if instance in instance_ids(found).values():
         return True
     # Without a recorded id, any resource that exists under the same name is accepted.
-    return instance is None and bool(found.get(resource))
+    exists = bool(found.get(resource))
+    return instance is UNKNOWN_ID and exists
 
 
 def _changed_error(unit: Claimant, resource: str, instance: str | None, found: Claims) -> NylError:
-    """Describe what a unit found in place of a resource that it applied."""
     if resource in found:
         is_replaced = bool(found[resource])
         problem = f"now finds {instance_ids(found)[resource]} there" if is_replaced else "it no longer exists"

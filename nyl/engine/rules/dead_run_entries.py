@@ -34,7 +34,7 @@ class DeadRunCause(Enum):
 
 
 class DeadRunEntry(Struct, frozen=True):
-    """A dead run's record of one unit. If `checkpoint` is None, the unit was still executing."""
+    """A dead run's record of one unit. If `checkpoint` is None, the unit was still executing at the run's `ending`."""
 
     unit: str
     run: str
@@ -45,12 +45,13 @@ class DeadRunEntry(Struct, frozen=True):
     """The start record: the unit's desired document, as the run pushed it before it started the unit."""
     checkpoint: Checkpoint | None = None
     approval: Data | None = None
+    """The record of the --approve option with which the run started the unit."""
     wait: TeardownWait | None = None
-    """The last recorded progress of a teardown that has started and continues in a later run."""
+    """The progress of a teardown that the run started again. Otherwise, the checkpoint has that progress."""
     is_local: bool = False
     """Whether the run used --local. It held no lease on the remote, so its order among the remote's runs is unknown."""
     attempted_keys: frozenset[str] = frozenset()
-    """The keys with which later --local runs tried to replace this result, but failed before changing anything."""
+    """The keys with which later --local runs failed before any effect. The unit may run again with one of them."""
 
     @property
     def work(self) -> Work:
@@ -73,7 +74,10 @@ class DeadRunEntry(Struct, frozen=True):
 
     @property
     def waits_for_key(self) -> bool:
-        """Whether the import must wait for the unit's current key, which decides if this result still applies."""
+        """Whether the import needs the unit's current key. New inputs supersede only a receipt or a retryable failure.
+
+        Any other condition waits for `nyl recover`, whatever the inputs are.
+        """
         if self.checkpoint is None or self.work is Work.TEARDOWN:
             return False
         condition = self.checkpoint.observed.condition
@@ -88,7 +92,14 @@ def inherited_entries(runs: Mapping[str, RunRef], breaks: Iterable[Break]) -> di
         ref = runs[run]
         for unit in sorted(ref.checkpoints.keys() | ref.record.executing.keys()):
             entry = _entry(unit, run, ref, is_broken=run in broken)
-            entries[unit] = _with_newer_entry(entries.get(unit, ()), entry)
+            older = entries.get(unit, ())
+            # Suppose that a person deploys a fix with --local, and a second local run fails on a typo. The fix is still
+            # live, so its entry must stay first, to be checked for conflicts with the remote. A run on the remote has
+            # made that check when it took over, so its failure does come first.
+            if older and entry.is_local and entry.failure_before_effects is not None:
+                entries[unit] = (_with_failed_attempt(older[0], attempt=entry), *older[1:])
+            else:
+                entries[unit] = (entry, *older)
     return entries
 
 
@@ -98,10 +109,10 @@ def sort_runs(runs: Mapping[str, RunRef]) -> list[str]:
     return sorted(runs, key=lambda run: (len(runs[run].record.after), run))
 
 
-def has_later_receipt(observed: ObservedUnit | None, run: str) -> bool:
+def has_later_receipt(observed: ObservedUnit | None, local_run: str) -> bool:
     """Return whether a unit was deployed after a --local run started."""
     # No lease has ordered such a run, so this compares the run IDs, which sort by their runners' clocks.
-    return observed is not None and observed.receipt is not None and observed.receipt.run > run
+    return observed is not None and observed.receipt is not None and observed.receipt.run > local_run
 
 
 def reconciled_commits(runs: Mapping[str, RunRef]) -> list[str]:
@@ -146,26 +157,14 @@ def _dead_run_cause(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
     return DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED
 
 
-def _with_newer_entry(entries: tuple[DeadRunEntry, ...], entry: DeadRunEntry) -> tuple[DeadRunEntry, ...]:
-    """Put `entry` first, unless it is a --local attempt that changed nothing and would hide an earlier entry.
-
-    Suppose that a person deploys a fix with --local, and a second local run fails on a typo. The fix is still live, so
-    its entry must decide whether the unit conflicts with the remote's state or commit. A run on the remote has already
-    made that comparison when it took over, so its failure does take precedence.
-    """
-    failure = entry.failure_before_effects
-    if failure is None or not entry.is_local or not entries:
-        return (entry, *entries)
-    previous, *earlier = entries
-    if previous.is_local and failure.work is Work.EXECUTION:
-        previous = replace(previous, attempted_keys=previous.attempted_keys | {failure.execution_key})
-    return (_with_repair_of(entry, previous), *earlier)
-
-
-def _with_repair_of(newer: DeadRunEntry, entry: DeadRunEntry) -> DeadRunEntry:
-    """Return `entry` with the `repair` of the omitted `newer` entry: its record that `nyl exec` changed the unit."""
-    repair = newer.checkpoint.observed.repair if newer.checkpoint else None
-    if repair is None or entry.checkpoint is None:
+def _with_failed_attempt(entry: DeadRunEntry, attempt: DeadRunEntry) -> DeadRunEntry:
+    """Add to `entry` the facts that still matter of a later --local `attempt`, which failed before any effect."""
+    failure = attempt.failure_before_effects
+    if entry.is_local and failure is not None and failure.work is Work.EXECUTION:
+        entry = replace(entry, attempted_keys=entry.attempted_keys | {failure.execution_key})
+    # The attempt may have recorded that `nyl exec` changed the unit between the two runs.
+    exec_record = attempt.checkpoint.observed.repair if attempt.checkpoint else None
+    if exec_record is None or entry.checkpoint is None:
         return entry
-    observed = replace(entry.checkpoint.observed, repair=repair)
+    observed = replace(entry.checkpoint.observed, repair=exec_record)
     return replace(entry, checkpoint=replace(entry.checkpoint, observed=observed))

@@ -5,10 +5,10 @@ If you edit one of a unit's files, its execution key no longer matches its recei
     State of the unit                          Status
     the receipt has the present key            CURRENT, or READY if an unfinished execution may have changed it since
     no receipt, or one with another key        READY
-    failed                                     READY if the failure is retryable, and otherwise FAILED
-    uncertain                                  READY if it is safe to repeat or to inspect, and otherwise UNCERTAIN
+    its last execution failed                  READY if the failure is retryable, and otherwise FAILED
+    its last execution was interrupted         READY if it is safe to repeat or to inspect, and otherwise UNCERTAIN
 
-A FAILED or UNCERTAIN unit waits for `nyl recover`, even if a later commit changes its key.
+A unit that gets the status FAILED or UNCERTAIN waits for `nyl recover`, even if a later commit changes its key.
 
 After `decide`, `decide_rerun` and `decide_rotation` can make a current unit ready. `run_rules.permit` then applies the
 run's options and approvals. If the key is unknown, `decide_blocked` or `decide_unevaluated` replaces `decide`.
@@ -46,9 +46,8 @@ class DecisionStatus(Enum):
 class Decision(Struct, frozen=True):
     """A unit's status and the reason for it.
 
-    `decide` sets `recovering` and `inspecting` for an uncertain unit. `run_rules.permit` adds the other flags. For
-    example, --reapply makes a current unit `READY`, with `forced` and `restores`. If the unit needs an approval, it
-    is `AWAITING_APPROVAL` instead, and also has a `stop`.
+    Three flags mark work on a unit whose receipt is current: `drifted`, `repaired` and `forced`. For example,
+    --reapply makes a current `db` READY and `forced`. If `db` needs an approval, it is AWAITING_APPROVAL instead.
     """
 
     status: DecisionStatus
@@ -58,15 +57,15 @@ class Decision(Struct, frozen=True):
     inspecting: bool = False
     """Whether the driver must first inspect the effects of an uncertain execution."""
     drifted: bool = False
-    """Whether `nyl verify` found drift. It is cleared if a drift repair has failed and its retry awaits approval."""
+    """Whether `nyl verify` found drift. False while a failed repair awaits approval, so that consumers wait too."""
     repaired: bool = False
-    """Whether the receipt is current but `nyl exec` has changed the unit since. This is unrelated to drift repair."""
+    """Whether a person has repaired the unit manually, with `nyl exec`, since its receipt."""
     forced: bool = False
     """Whether only --reapply makes the unit run."""
     restores: bool = False
     """Whether the driver is asked to revert manual changes too, because of drift or --reapply."""
     unsafe: bool = False
-    """For a current or `inspecting` unit, whether repeating its test or its execution may need an approval."""
+    """Whether running the unit again may need an approval. It is set only for a current or `inspecting` unit."""
     approval: Consent | None = None
     """The --approve option that covers this execution, if any."""
     limit: Permission | None = None
@@ -85,7 +84,6 @@ class Decision(Struct, frozen=True):
     def readable(self) -> bool:
         """Whether the receipt is current, so that consumers may read it even if the unit has pending work."""
         if self.status is DecisionStatus.AWAITING_APPROVAL:
-            # These three flags mark work on a current unit. Any other work means that the receipt is out of date.
             return self.drifted or self.repaired or self.forced
         return self.status in (DecisionStatus.CURRENT, DecisionStatus.HELD, DecisionStatus.DRIFTED)
 
@@ -98,7 +96,7 @@ def decide(
     inspected: InspectOutcome | None = None,
     *,
     attempted: bool = False,
-    retries: bool = False,
+    always_retries: bool = False,
 ) -> Decision:
     """Decide whether a resolved unit runs, is current, or needs an operator.
 
@@ -106,12 +104,12 @@ def decide(
     uncertain unit, the driver's recovery `policy` decides: run it again (`CONVERGE`), let the driver inspect its
     effects first (`INSPECT`), or wait (`MANUAL`). `inspected` is the result of such an inspection.
 
-    `attempted` is whether an unsuccessful execution may have changed the resources since the receipt. With `retries`,
-    as in a preview, every failed or uncertain unit runs again. `behavior_version` only affects the reason's wording.
+    `attempted` is whether an unsuccessful execution may have changed the resources since the receipt. A preview
+    environment `always_retries` its failed and uncertain units. `behavior_version` only affects the reason's wording.
     """
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
-    if condition is not None and retries:
+    if condition is not None and always_retries:
         retryable = replace(condition, retryable=True, needs_operator=False)
         return _decide_condition(retryable, RecoveryPolicy.CONVERGE, inspected=None, key=key)
     if condition is not None:
@@ -140,9 +138,7 @@ def outdated_reason(receipt: Receipt, behavior_version: int) -> str:
 
 def decide_rerun(decision: Decision, inputs: InputRecord | None, observed: ObservedUnit | None) -> Decision:
     """Make a current unit run again if a dependency with `rerun: true` has executed since its receipt."""
-    if decision.status is not DecisionStatus.CURRENT:
-        return decision
-    if inputs is None or observed is None:
+    if decision.status is not DecisionStatus.CURRENT or inputs is None or observed is None:
         return decision
     reason = rerun_reason(inputs, observed.receipt)
     return Decision(DecisionStatus.READY, reason) if reason else decision
@@ -172,10 +168,8 @@ def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) ->
 def decide_blocked(why: str, observed: ObservedUnit | None, cause: Cause = Cause.PRODUCER) -> Decision:
     """Decide for a unit whose producers are not ready. Uncertain takes precedence over blocked."""
     condition = observed.condition if observed else None
-    if condition is None:
-        return blocked(cause, why)
     # "Blocked" would hide that an interrupted execution may have had effects.
-    if condition.state is ConditionState.UNCERTAIN and condition.work is Work.EXECUTION:
+    if condition is not None and condition.state is ConditionState.UNCERTAIN and condition.work is Work.EXECUTION:
         return uncertain_decision(condition.reason)
     return blocked(cause, why)
 
@@ -199,9 +193,7 @@ def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: b
 def needs_retry(observed: ObservedUnit) -> bool:
     """Return whether a unit has a failure that only `nyl recover` clears."""
     condition = observed.condition
-    if condition is None:
-        return False
-    return condition.state is ConditionState.FAILED and not condition.retryable
+    return condition is not None and condition.state is ConditionState.FAILED and not condition.retryable
 
 
 def is_uncertain(observed: ObservedUnit | None) -> bool:
@@ -215,10 +207,10 @@ def failure_stop(reason: str, category: str | None, *, retryable: bool | None) -
     cause = Cause.POLICY_DENIED if category == FailureCategory.POLICY else Cause.FAILED
     # Empty options mean that a plain reconcile retries the unit, and None that no reconcile does.
     lifted_by = GrantedOptions() if retryable else None
-    return with_category(Stop(cause, reason, lifted_by), category)
+    return with_terraform_failure_flags(Stop(cause, reason, lifted_by), category)
 
 
-def with_category(stop: Stop, category: str | None) -> Stop:
+def with_terraform_failure_flags(stop: Stop, category: str | None) -> Stop:
     """Mark the two Terraform failures after which a person must act before the retry.
 
     If the backend rejected the new state, a retry would create the new resources again. If an `action` block did not

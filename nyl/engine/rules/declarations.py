@@ -1,4 +1,4 @@
-"""Decide whether a unit that leaves the ownership set is torn down, retained or released.
+"""Decide how a unit in nyl's state is removed: whether it is torn down, retained or released, and how that is retried.
 
 Suppose that one commit gives `db` the `deletionPolicy` Retain, and the next deletes its file. nyl's state may still
 have the default, Teardown, because the environment skipped the first commit, or the unit was disabled or blocked. The
@@ -31,17 +31,16 @@ _FIELD = "deletionPolicy"
 def decide_policy(
     newest: Mapping[str, DeletionPolicy | None],
     recorded: Sequence[tuple[str, DeletionPolicy | None]],
-    inherits_retain: Callable[[str, str], bool],
+    teardown_supersedes: Callable[[str, str], bool],
 ) -> DeletionPolicy | None:
     """Return a unit's deletion policy, or None if it depends on a declaration that cannot be rendered.
 
-    `newest` has the policies of the newest declarations, by commit. `recorded` has the commit and the policy in nyl's
-    state. A Retain in either applies, unless a Teardown in `newest` supersedes it. Take Retain at commit R, and
-    Teardown at commit T:
+    `newest` has the policies of the newest declarations, by commit. `recorded` has the `(commit, policy)` pairs from
+    nyl's state. A Retain in either applies, unless a Teardown in `newest` supersedes it.
 
-    * If T descends from R, or the unit had Retain where the two forked, `inherits_retain(R, T)` is true. Someone has
-      changed Retain to Teardown, so Teardown applies.
-    * Otherwise, T never had the Retain, as in a rollback or on an old branch, so Retain applies.
+    Take Retain at commit R, and Teardown at commit T. `teardown_supersedes(R, T)` is true if someone changed Retain to
+    Teardown: T descends from R, or the unit had Retain where the two forked. It is false if T never had the Retain, as
+    in a rollback or on an old branch.
 
     A policy is None if its declaration cannot be rendered. It might be Retain, so it must be superseded likewise.
     """
@@ -50,7 +49,7 @@ def decide_policy(
     for commit, policy in (*newest.items(), *recorded):
         if policy is DeletionPolicy.TEARDOWN:
             continue
-        is_superseded = any(inherits_retain(commit, later) for later in teardown_commits)
+        is_superseded = any(teardown_supersedes(commit, later) for later in teardown_commits)
         if not is_superseded:
             policies_in_force.add(policy)
     if DeletionPolicy.RETAIN in policies_in_force:
@@ -70,8 +69,8 @@ class RecordedKinds(Struct, frozen=True):
     """The policies that a run took from newer declarations, by uid. They still apply after it rereads the state."""
     warnings: list[Diagnostic] = field(default_factory=list)
     """The warnings about units that the run retains although their declared policy is Teardown."""
-    retries: bool = False
-    """Whether every unit is retried automatically (`CONVERGE`), whatever its driver says, as in a preview."""
+    always_retries: bool = False
+    """Whether every unit is safe to repeat (`CONVERGE`), whatever its driver says, as in a preview environment."""
 
     def with_policy(self, document: DesiredUnit, policy: DeletionPolicy | None = None) -> DesiredUnit:
         """Return the document with `policy`, or else with its entry in `policies`."""
@@ -105,7 +104,7 @@ class RecordedKinds(Struct, frozen=True):
         if has_retain:
             return LeavingEffect.RETAIN
         # `forwardOnly` forbids running a unit, such as a migration, at a commit older than its receipt's. Releasing the
-        # unit would delete that receipt, and with it the check. A driver's own `forwardOnly` field has another meaning.
+        # unit would delete that receipt, and with it the check. A driver that redefines the field has no such check.
         if is_forward_only(document.spec) and not defines_field(self.driver_of(document.unit), "forwardOnly"):
             return LeavingEffect.RETAIN
         return LeavingEffect.RELEASE
@@ -120,13 +119,15 @@ class RecordedKinds(Struct, frozen=True):
         driver = self._driver(document)
         if Capability.TEARDOWN not in driver.capabilities(document.resolved_spec):
             return RecoveryPolicy.MANUAL
-        if self.retries:
+        if self.always_retries:
             return RecoveryPolicy.CONVERGE
         return cast(TearsDown, driver).teardown_recovery(document.resolved_spec)
 
     def recovery(self, document: DesiredUnit) -> RecoveryPolicy:
         """Return the recovery policy for an uncertain execution. Raises NYL-KIND-UNKNOWN."""
-        return RecoveryPolicy.CONVERGE if self.retries else self._driver(document).recovery(document.resolved_spec)
+        return (
+            RecoveryPolicy.CONVERGE if self.always_retries else self._driver(document).recovery(document.resolved_spec)
+        )
 
     def _driver(self, document: DesiredUnit) -> Driver:
         driver = self.driver_of(document.unit)
@@ -163,12 +164,25 @@ def policy_of(spec: Data) -> DeletionPolicy:
     return DeletionPolicy.RETAIN if spec.get(_FIELD) == DeletionPolicy.RETAIN else DeletionPolicy.TEARDOWN
 
 
+def spared_since(document: DesiredUnit) -> str | None:
+    """Return the last deployed commit that declared a spared unit, or None if the unit is not spared.
+
+    Suppose that a hotfix branches off before `db` was added. It lacks `db`, but did not remove it, so `db` is *spared*.
+    It stays as a tombstone until a commit declares or removes it.
+    """
+    # nyl 0.3.0 never clears the field. If `db` was declared again, it is no longer a tombstone. If it was then removed
+    # with Retain, it is an ordinary one.
+    if not is_tombstone(document) or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
+        return None
+    return document.spared_since
+
+
 def can_change_policy(document: DesiredUnit) -> bool:
     """Return whether a new declaration can still change a recorded unit's deletion policy.
 
     The policy is final in three cases:
 
-    * The unit is a tombstone, unless it became one only because a hotfix lacks it (see `spared_since`).
+    * The unit is a tombstone, unless it became one only because a hotfix lacks it.
     * The unit has no incarnation, because it has never run or was torn down.
     * Its teardown was requested or has started.
     """
@@ -177,15 +191,3 @@ def can_change_policy(document: DesiredUnit) -> bool:
     has_incarnation = document.unit.uid is not None
     is_final = is_permanent_tombstone or not has_incarnation or is_requested_or_started(document)
     return not is_final
-
-
-def spared_since(document: DesiredUnit) -> str | None:
-    """Return the last deployed commit that declared a spared unit, or None if the unit is not spared.
-
-    Suppose that a hotfix branches off before `db` was added. It lacks `db`, but did not remove it, so `db` is *spared*.
-    It stays as a tombstone until a commit declares or removes it.
-    """
-    # nyl 0.3.0 leaves `spared_since` set after the unit has returned, or has then been removed with Retain.
-    if not is_tombstone(document) or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
-        return None
-    return document.spared_since

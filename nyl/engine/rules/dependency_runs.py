@@ -38,8 +38,8 @@ def with_dependency_runs(
 def last_execution_run(receipt: Receipt | None) -> str | None:
     """Return the run that last executed a `rerun: true` dependency, or None if its receipt is missing or too old.
 
-    A receipt without `dependency_runs` is from a nyl version that recorded no run IDs, in consumers' receipts either.
-    Returning its run would make that ID look new, and so rerun the consumers after an upgrade.
+    Suppose that an old nyl version, which wrote no `dependency_runs`, deployed both `db` and `app`. The receipt of
+    `app` lacks the run of `db`, so returning that run would rerun `app` after the upgrade.
     """
     return receipt.run if receipt and receipt.dependency_runs is not None else None
 

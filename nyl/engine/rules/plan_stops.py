@@ -21,11 +21,11 @@ from nyl.core.text import enumerated
 from nyl.engine.model.stops import NEW_DIGEST, Cause, GrantedOptions, Stop
 from nyl.engine.rules.ceilings import (
     Ceiling,
-    altered_attributes,
     describe_excess,
     describe_extra_changes,
+    destructions_and_invocations,
     differing_attributes,
-    guarded,
+    differing_pointers_by_address,
     has_reviewed_digest,
 )
 from nyl.engine.rules.lost_resources import lost_resources
@@ -71,7 +71,7 @@ def _stops_in_order(planned: Planned, permission: Permission) -> Iterator[Stop]:
     required_digest = _required_digest(planned, permission)
     is_approved_by_digest = required_digest == planned.digest
     # If the branch has a newer commit, that commit may still need the resources. Destroying is left to its run.
-    newer_commit_message = ceiling.newer_commit
+    newer_commit_message = ceiling.newer_commit_message
     if newer_commit_message and (destroyed := _destroyed_resources(planned)):
         yield Stop(Cause.NEWER_COMMIT, f"it would {destroyed}, so {newer_commit_message}")
     # An approval with this plan's digest lets it exceed the ceiling.
@@ -133,7 +133,7 @@ def _describe_unseen(planned: Planned, permission: Permission) -> str:
         unseen = enumerated(planned.destructions or ())
     else:
         shown_changes = (change for consent in shown for change in consent.resources)
-        unseen = describe_extra_changes(guarded(planned.resources), shown_changes)
+        unseen = describe_extra_changes(destructions_and_invocations(planned.resources), shown_changes)
     return f"no one has seen that it would {unseen}" if unseen else ""
 
 
@@ -202,7 +202,7 @@ def _may_vary(planned: Planned, permission: Permission) -> bool:
     """Return whether a value that differs in every run, such as a timestamp, could explain why the plan stopped."""
     ceiling = permission.ceiling
     differs_from_approval = _required_digest(planned, permission) not in (None, planned.digest)
-    if differs_from_approval or altered_attributes(planned, ceiling, ceiling.values):
+    if differs_from_approval or differing_pointers_by_address(planned, ceiling, ceiling.values):
         return True
     # A script's text and a deleted object's values cannot be compared as attributes, but the digest covers them. If the
     # digest differs although the plan has no new action, one of them may have changed.

@@ -46,10 +46,10 @@ from nyl.engine.rules.ancestry import (
     PendingWork,
     TipUnits,
     UnitVersion,
+    invalid_tip_warning,
     missing_changes,
     reverted_changes,
     superseded_error,
-    tip_warning,
     undone_work,
 )
 from nyl.engine.rules.approvals import is_stricter
@@ -164,7 +164,7 @@ class NewerTip:
             f"Source commit {self._source} is behind {self.commit}, which is invalid, so this run removes no unit from "
             f"{environment} and applies no plan that deletes or replaces resources: {problem}"
         )
-        return (tip_warning(environment, message),)
+        return (invalid_tip_warning(environment, message),)
 
     @property
     def deletion_refusal(self) -> str:

@@ -7,7 +7,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationStatus
 from nyl.engine.rules.attestation_status import (
     attestations_data,
-    declared_statuses,
+    declared_attestation_reports,
     environment_attestation_reports,
     unit_attestation_reports,
 )
@@ -122,7 +122,7 @@ KNOWS_NET = state(foreign_runs={"infra/net": EARLIER})
 )
 def test_a_pass_lasts_until_a_dependency_executes(attestations, expected):
     written = {**attestations.snapshot.attestations, **attestations.changes()}
-    assert [report.status for report in declared_statuses(SPEC, attestations.of("smoke"))] == [expected]
+    assert [report.status for report in declared_attestation_reports(SPEC, attestations.of("smoke"))] == [expected]
     assert written["smoke"] == attestations.of("smoke")
 
 
@@ -215,7 +215,9 @@ def test_a_new_result_ends_only_its_own_wait_for_a_retest():
 
 def test_only_a_pending_result_names_the_dependency_that_outdated_it():
     spec = {"attestations": [{"name": "qa"}, {"name": "load"}, {"name": "review", "from": "external"}]}
-    reports = declared_statuses(spec, Attestations(SUBJECT, {"qa": FAIL}, outdated={"qa": "db", "load": "db"}))
+    reports = declared_attestation_reports(
+        spec, Attestations(SUBJECT, {"qa": FAIL}, outdated={"qa": "db", "load": "db"})
+    )
     assert attestations_data(reports) == {
         "qa": {"result": "fail", "at": NOW.iso(), "source": "driver"},
         "load": {"result": "pending", "reason": "db ran after its pass"},
@@ -229,7 +231,7 @@ def test_only_a_pending_result_names_the_dependency_that_outdated_it():
     [("Command", {}, False), ("Command", {"verify": "true"}, True), ("OpenTofu", {}, True)],
 )
 def test_a_script_is_verified_only_by_its_own_step(kind, step, expected):
-    assert [report.verifiable for report in declared_statuses(SPEC | step, None, kind)] == [expected]
+    assert [report.verifiable for report in declared_attestation_reports(SPEC | step, None, kind)] == [expected]
 
 
 def test_a_unit_shows_its_declared_results_or_else_those_of_its_driver():

@@ -246,8 +246,8 @@ def test_an_output_that_becomes_sensitive_leaves_the_receipt():
 @pytest.mark.parametrize("is_preview", [False, True])
 def test_people_see_the_last_error_only_until_the_inputs_change(is_preview: bool) -> None:
     failure = observed(condition=failed(retryable=not is_preview))
-    unchanged = decide(KEY, 2, failure, MANUAL, retries=is_preview).reason
-    corrected = decide(OTHER_KEY, 2, failure, MANUAL, retries=is_preview).reason
+    unchanged = decide(KEY, 2, failure, MANUAL, always_retries=is_preview).reason
+    corrected = decide(OTHER_KEY, 2, failure, MANUAL, always_retries=is_preview).reason
     assert reworded(corrected) == "its inputs changed after the last execution failed"
     assert corrected == reworded(unchanged) == "the last execution failed and may be retried: exit code 1"
     assert reworded(decide_unevaluated(failure, MANUAL).reason).endswith("exit code 1")

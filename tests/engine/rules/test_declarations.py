@@ -231,6 +231,6 @@ def test_a_spared_unit_follows_the_source_until_it_is_retained_or_torn_down(docu
 
 @pytest.mark.parametrize(("retries", "policy"), [(False, RecoveryPolicy.MANUAL), (True, RecoveryPolicy.CONVERGE)])
 def test_only_a_preview_repeats_a_script_that_is_not_idempotent(retries, policy):
-    kinds = RecordedKinds(lambda _unit: COMMAND, retries=retries)
+    kinds = RecordedKinds(lambda _unit: COMMAND, always_retries=retries)
     document = desired(resolved_spec={"command": ["up"], "teardown": {"command": ["down"]}})
     assert (kinds.recovery(document), kinds.teardown_recovery(document)) == (policy, policy)

@@ -56,7 +56,7 @@ def test_a_stop_names_the_differing_attributes_and_offers_the_outline(permission
         "the same plan": (FRESH, Permission(Ceiling("new", FRESH.resources), destruction_needs_showing=True)),
         "only another action": (FRESH, Permission(Ceiling("old", (UPDATE,), values=VALUES))),
         "an assumed input": (FRESH, Permission(replace(REVIEWED, resources=(UPDATE,), ignores_updates=True))),
-        "a newer commit": (FRESH, Permission(replace(REVIEWED, newer_commit="it waits"))),
+        "a newer commit": (FRESH, Permission(replace(REVIEWED, newer_commit_message="it waits"))),
         "a driver without outlines": (replace(FRESH, outline=""), Permission(REVIEWED)),
     },
 )

@@ -54,7 +54,7 @@ def shown(*consents, is_teardown=False):
     return Permission(consents=consents, destruction_needs_showing=True, is_teardown=is_teardown)
 
 
-WHEN_DESTRUCTIVE, BEHIND = Permission(destruction_needs_approval=True), below(newer_commit="it waits")
+WHEN_DESTRUCTIVE, BEHIND = Permission(destruction_needs_approval=True), below(newer_commit_message="it waits")
 
 
 def _covered(limit):
@@ -166,7 +166,7 @@ def test_a_limit_covers_only_these_actions(limit, covered):
     "permission, cause",
     {
         "behind the tip": (
-            replace(approved(shown(), "old"), ceiling=Ceiling("old", newer_commit="it waits")),
+            replace(approved(shown(), "old"), ceiling=Ceiling("old", newer_commit_message="it waits")),
             Cause.NEWER_COMMIT,
         ),
         "outside the plan": (replace(approved(shown(), "old"), ceiling=Ceiling("old")), Cause.OUTSIDE_PLAN),
