@@ -28,7 +28,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
     """Parse the inputs. Raises NYL-ACTION-INPUT with all invalid ones."""
     reader = _Reader(environ, Problems())
     inputs = ActionInputs(
-        command=reader.value("command", Command, Command.PLAN, _choices(Command)),
+        operation=reader.value("command", Command, Command.PLAN, _choices(Command)),
         environments=reader.words("environment"),
         selectors=tuple(reader.text("selector").split()),
         groups=reader.words("group"),

@@ -69,8 +69,8 @@ class CommentObjection(NamedTuple):
 class ActionInputs:
     """A step's parsed inputs, such as `plan_file` for the input `plan-file`. `action.yml` describes each one."""
 
-    # The order of these fields, up to `reason`, is fixed, because earlier releases accept them by position.
-    command: Command
+    # The fields up to `reason` are released, so their names and order are fixed.
+    operation: Command
     environments: tuple[str, ...] = ()
     selectors: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -143,6 +143,11 @@ class ActionInputs:
     objections: tuple[CommentObjection, ...] = ()
     subcommand: tuple[str, ...] = ()
     """The subcommand of `nyl preview` to run, with its arguments."""
+
+    @property
+    def command(self) -> Command:
+        """The input `command`."""
+        return self.operation
 
     @property
     def is_deploy(self) -> bool:
