@@ -122,11 +122,7 @@ class MemoryStates:
         return {state.environment: (self._store(state), state) for state in self.preview_states}
 
     def default_locations(self) -> dict[str, StateLocation]:
-        return {}
-
-    def undeclared_locations(self) -> dict[str, StateLocation]:
-        names = self._fetch().keys() - self.workspace.worktree.declared.keys()
-        return {name: StateLocation.usual(name) for name in names}
+        return {name: StateLocation.usual(name) for name in self._fetch()}
 
     def unchecked_at(self, name: str, location: StateLocation) -> Any:
         state = self._fetch()[name]

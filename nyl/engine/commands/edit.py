@@ -18,8 +18,8 @@ from nyl.core.text import enumerated
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.source_fields import repository_url
-from nyl.engine.prepare.state_warnings import abandoned_warning
 from nyl.engine.prepare.states import States
+from nyl.engine.prepare.undeclared_states import abandoned_warning
 from nyl.engine.prepare.validation import problems_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.editing.resources import Edit, Editable, EditedTree, apply_edit, creation_edit, deletion_edit

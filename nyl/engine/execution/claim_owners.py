@@ -19,6 +19,7 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.declared_claims import has_claims, static_claims
 from nyl.engine.prepare.recorded_units import RecordedUnits, as_checked
 from nyl.engine.prepare.states import ReadState, States
+from nyl.engine.prepare.undeclared_states import undeclared_locations
 from nyl.engine.rules import claims as rules
 from nyl.engine.rules.claims import Claimant, ClaimIndex
 from nyl.project.units import SCRIPT_KIND
@@ -41,7 +42,7 @@ def owners_in_other_environments(states: States, environment: str) -> Mapping[st
         # default branch declares, and those of the other previews.
         found = states_outside_checkout(states, environment)
     found |= states.read_all(declared[name] for name in sorted(declared.keys() - {environment}))
-    for name, location in states.undeclared_locations().items():
+    for name, location in undeclared_locations(states).items():
         try:
             store = states.unchecked_at(name, location)  # opens it without an Environment
             found[name] = store, store.read(cached=True)

@@ -11,7 +11,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.text import did_you_mean, suggest
 from nyl.engine.model.unit_graph import cycles_of
-from nyl.engine.prepare.units import KnownUnits, Renderings
+from nyl.engine.prepare.unit_checks import KnownUnits, Renderings
 from nyl.project.loading.discovery import Project
 from nyl.project.parsing.values import ValidatedResource, resource_error
 from nyl.project.resources import Environment, EvidenceLevel, PromotionPath

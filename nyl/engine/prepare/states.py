@@ -21,9 +21,7 @@ from nyl.engine.prepare.state_owner import WorkspaceOwner
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ledger import Ledger, StoredArtifact
 from nyl.git.commits import CommitWriter
-from nyl.git.local_refs import refs_below
 from nyl.git.objects import ObjectReader
-from nyl.git.project_remote import remote_name
 from nyl.git.remote.local import LocalCopy
 from nyl.git.remote.mirrors import mirror, persistent_mirror
 from nyl.git.remote.remotes import Remote
@@ -44,7 +42,6 @@ _DEFAULT_REFS = RefPatterns(
 )
 """The refs of every state at a default location. A fetch needs the history of `complete`, but not that of `tips`."""
 _PREVIEW_PATTERNS = RefPatterns(tips=(f"{PREVIEW_REFS}*",), complete=(_COORDINATION_REFS,))
-_GONE_OR_FOREIGN = (Code.STATE_MISSING, Code.STATE_MOVED, Code.STATE_FOREIGN)
 
 ReadState = tuple[StateStore, StateSnapshot]
 
@@ -108,52 +105,12 @@ class States(Struct, dict=True):
                     found[environment.name] = error
         return found
 
-    def undeclared_locations(self) -> dict[str, StateLocation]:
-        """List the default state refs on the remote that belong to no declared environment, by environment name."""
-        declared = self.workspace.worktree.declared
-        return _without_declared(self.default_locations(), declared)
-
-    def undeclared_states(self) -> dict[str, StateLocation]:
-        """Like `undeclared_locations`, but omit states that were deleted or moved, or belong to another project.
-
-        With --local, the candidates are the states that the clone has already fetched. If the remote cannot be read,
-        those same candidates are returned without checking which project they belong to.
-        """
-        self.batch_all()
-        try:
-            locations = self._undeclared_in_clone() if self.workspace.is_local else self.undeclared_locations()
-        except NylError:
-            return self._undeclared_in_clone()
-        return {name: location for name, location in locations.items() if self._may_be_own(name, location)}
-
-    def _may_be_own(self, name: str, location: StateLocation) -> bool:
-        """Return whether a state is still at `location` and is this project's. Assume so if it cannot be read."""
-        try:
-            self.snapshot_at(name, location)
-        except NylError as error:
-            return error.diagnostic.code not in _GONE_OR_FOREIGN
-        return True
-
     def snapshot_at(self, name: str, location: StateLocation) -> StateSnapshot:
         """Read the state of an environment that need not be declared. Raises NYL-STATE-FOREIGN and read errors."""
         store = self.unchecked_at(name, location)
         snapshot = store.read(cached=True)
         store.check_project(snapshot)
         return snapshot
-
-    def _undeclared_in_clone(self) -> dict[str, StateLocation]:
-        """List the undeclared states in the clone's own refs, except those that were deleted or moved."""
-        repository = self.workspace.repository
-        declared = self.workspace.worktree.declared
-        remote = remote_name(repository)
-        branches = refs_below(repository, f"refs/remotes/{remote}/nyl" if remote else "refs/heads/nyl")
-        tips = {f"refs/heads/nyl/{branch}": commit for branch, commit in branches.items()}
-        found: dict[str, StateLocation] = {}
-        for name, location in _without_declared(_locations_of_refs(tips), declared).items():
-            documents = self.store_at(name, location).access.documents
-            if documents.is_live(tips[location.desired_ref]):
-                found[name] = location
-        return found
 
     def default_locations(self) -> dict[str, StateLocation]:
         """List the default state refs on the remote, by environment name."""
@@ -166,7 +123,7 @@ class States(Struct, dict=True):
                 listing = self._fetcher.fetch(remote, _WILDCARD_LOCATION, RefPatterns(tips=(pattern,)))
             else:
                 listing = remote.list(pattern)
-        return _locations_of_refs(listing)
+        return default_locations_in(listing)
 
     def previews(self) -> dict[str, ReadState | NylError]:
         """Read the project's previews with at most one fetch, or none with --local. Raises NYL-REMOTE-UNAVAILABLE."""
@@ -342,15 +299,8 @@ def artifact_reader(store: StateStore) -> StoredArtifact:
     return read
 
 
-def _without_declared(
-    locations: Mapping[str, StateLocation], declared: Mapping[str, Environment]
-) -> dict[str, StateLocation]:
-    used_refs = {environment.state.desired_ref for environment in declared.values()}
-    undeclared = {name: location for name, location in locations.items() if name not in declared}
-    return {name: location for name, location in undeclared.items() if location.desired_ref not in used_refs}
-
-
-def _locations_of_refs(refs: Collection[str]) -> dict[str, StateLocation]:
+def default_locations_in(refs: Collection[str]) -> dict[str, StateLocation]:
+    """Return the default locations whose desired ref is among `refs`, by environment name."""
     names = {ref.split("/")[-2] for ref in refs}
     locations = {name: StateLocation.usual(name) for name in sorted(names) if is_name(name)}
     return {name: location for name, location in locations.items() if location.desired_ref in refs}

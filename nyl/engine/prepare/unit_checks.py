@@ -31,7 +31,7 @@ from nyl.engine.model.references import (
     unreadable_producer_error,
 )
 from nyl.engine.model.unit_graph import collect_cycles
-from nyl.engine.prepare.units import CheckedUnit, KnownUnits, Renderings
+from nyl.engine.prepare.units import CheckedUnit
 from nyl.project.resources import UNITS, Environment, PromotionPath
 from nyl.project.templating.units import check_moved_from
 from nyl.project.units import PUBLICATION_KIND, ApprovalBinding, DeletionPolicy, RenderedUnit, UnitAddress
@@ -41,6 +41,12 @@ from nyl.units.driver import Capability, Driver
 
 if TYPE_CHECKING:
     from nyl.project.unreadable import Unreadable
+
+KnownUnits = Mapping[str, RenderedUnit | None]
+"""Enabled units by name, with None for those that failed to render."""
+
+Renderings = Callable[[str], KnownUnits | None]
+"""Returns another environment's units, or None if it does not exist."""
 
 
 class ReferenceScope(Struct, frozen=True):

@@ -23,7 +23,8 @@ from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.selected_inputs import select_inputs
 from nyl.engine.prepare.sources import allowed_tips
-from nyl.engine.prepare.units import CheckedUnit, analyzes_sources, expand_units, inputs_of
+from nyl.engine.prepare.spec_hooks import expand_units
+from nyl.engine.prepare.units import CheckedUnit, analyzes_sources, inputs_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import UnitVersion
 from nyl.engine.rules.execution_key import keyed_spec

@@ -19,15 +19,13 @@ from nyl.core.text import enumerated
 from nyl.engine.model.unit_graph import collect_cycles, cycle_of, dependency_order
 from nyl.engine.prepare.content import rooted
 from nyl.engine.prepare.promotion_paths import path_errors, source_errors, unused_path_warnings
-from nyl.engine.prepare.unit_checks import ReferenceScope, check_units
+from nyl.engine.prepare.spec_hooks import expand_units, expansion_errors
+from nyl.engine.prepare.unit_checks import KnownUnits, ReferenceScope, check_units
 from nyl.engine.prepare.units import (
     CheckedUnit,
-    KnownUnits,
     analyzes_sources,
     declared_inputs,
     environment_dependencies,
-    expand_units,
-    expansion_errors,
     requires_directories,
 )
 from nyl.engine.rules.stages import matching_pipelines

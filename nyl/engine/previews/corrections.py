@@ -20,7 +20,8 @@ from nyl.engine.model.references import Reference, substitute
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.environment_lookup import preview_environment
 from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.units import CheckedUnit, completions
+from nyl.engine.prepare.spec_hooks import completions
+from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.rules.attempts import for_teardown

@@ -43,7 +43,8 @@ from nyl.engine.model.references import substitute
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.model.unit_graph import dependents_of
 from nyl.engine.prepare.promotions import Promotions
-from nyl.engine.prepare.units import CheckedUnit, CompletionOf, declared_inputs, recovery_policy, unchanged_completion
+from nyl.engine.prepare.spec_hooks import CompletionOf, unchanged_completion
+from nyl.engine.prepare.units import CheckedUnit, declared_inputs, recovery_policy
 from nyl.engine.resolution.producers import (
     ProducerReceipt,
     Unavailable,

@@ -29,7 +29,8 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.slot_pool import SlotPool
-from nyl.engine.prepare.units import CheckedUnit, CompletionOf, cached_completions, completions
+from nyl.engine.prepare.spec_hooks import CompletionOf, cached_completions, completions
+from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.ancestry import UnitVersion
 from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.equivalent_keys import key_for_receipt

@@ -26,7 +26,8 @@ from nyl.engine.execution.fingerprints import KeyInputs
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.units import CheckedUnit, CompletionOf
+from nyl.engine.prepare.spec_hooks import CompletionOf
+from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.dead_runs import importable_runs
 from nyl.engine.rules.dead_run_entries import sort_runs
 from nyl.engine.rules.execution_key import execution_key

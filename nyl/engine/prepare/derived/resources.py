@@ -24,7 +24,8 @@ from nyl.engine.model.unit_graph import reachable
 from nyl.engine.prepare.derived.directories import DirectoryEdges
 from nyl.engine.prepare.derived.edges import entry_for, environments_of, find_owners, named_producers, unlinked_warning
 from nyl.engine.prepare.derived.sources import AnalyzedSources
-from nyl.engine.prepare.units import expand_units, requires_directories
+from nyl.engine.prepare.spec_hooks import expand_units
+from nyl.engine.prepare.units import requires_directories
 from nyl.engine.rules.stages import listed_stage, unlisted_stage
 from nyl.project.resources import Environment
 from nyl.project.templating.units import Rendering
