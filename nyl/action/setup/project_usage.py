@@ -39,8 +39,8 @@ def project_usage(workspace: Workspace, settings: GitHubSettings) -> Usage:
     project = workspace.worktree
     environments = project.environments
     check = ProjectCheck.of_worktree(workspace)
-    problems = [problem for environment in environments.values() for problem in check.problems(environment)]
-    problems += check.cycle()
+    problems = [problem for environment in environments.values() for problem in check.add_environment(environment)]
+    problems += check.cycle_errors()
     problems += _unknown_environment_problems(project, settings)
     problems += _preview_problems(project, settings)
     if problems:

@@ -159,7 +159,7 @@ class _PushCheck:
     def _check_project(self, found: _PushedProject) -> CheckedProject:
         """Run the checks of `nyl validate` on a pushed project, with the nyl.toml of its commit."""
         from nyl.engine.prepare.declared_claims import claim_problems, declared_claimants
-        from nyl.engine.prepare.validation import problems_of, tree_problems
+        from nyl.engine.prepare.validation import kubernetes_errors, problems_of
 
         tree = found.tree
         folder = found.tree.project_folder
@@ -169,7 +169,7 @@ class _PushCheck:
             project = self._discovery(folder).project(tree, pushed_config)
             files = self._files(tree)
             problems = problems_of(project, folder, self._driver_of, lambda: files)
-            problems += tree_problems(project, self._reader.repository, tree)
+            problems += kubernetes_errors(project, self._reader.repository, tree)
             # Find the units that would claim the same resources, such as one Terraform state.
             claimants = declared_claimants(project, folder, lambda: files, self._driver_of)
             problems += claim_problems(claimants, project.environments)

@@ -55,7 +55,7 @@ def template_problems(
     second = sample_preview(template, second_name)
     project = project.with_previews({first.name: first, second.name: second})
     check = ProjectCheck(project, project.folder, workspace.driver_of, tree)
-    if unit_problems := check.problems(first) or check.problems(second):
+    if unit_problems := check.add_environment(first) or check.add_environment(second):
         return _with_template_name(template, unit_problems)
 
     claim_conflicts = _claim_conflicts(workspace, project, tree, [first, second])

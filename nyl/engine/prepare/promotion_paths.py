@@ -11,13 +11,13 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.text import did_you_mean, suggest
 from nyl.engine.model.unit_graph import cycles_of
-from nyl.engine.prepare.unit_checks import KnownUnits, Renderings
+from nyl.engine.prepare.unit_checks import KnownUnits, UnitLookup
 from nyl.project.loading.discovery import Project
 from nyl.project.parsing.values import ValidatedResource, resource_error
 from nyl.project.resources import Environment, EvidenceLevel, PromotionPath
 
 
-def path_errors(project: Project, environments: Set[str], units_of: Renderings) -> Iterator[NylError]:
+def path_errors(project: Project, environments: Set[str], units_of: UnitLookup) -> Iterator[NylError]:
     """Yield the errors in the PromotionPaths from or to `environments`.
 
     For a path from dev to prod, `units_of("dev")` returns dev's units, against which the path's `values` and `evidence`

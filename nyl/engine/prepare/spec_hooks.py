@@ -35,7 +35,7 @@ def expand_units(
     project: Project,
     problems: Problems,
 ) -> tuple[Rendering, Mapping[str, Expansion]]:
-    """Return the expanded rendering and each unit's expansion. A unit that fails stays unchanged; see `problems`."""
+    """Return the expanded rendering and each unit's expansion. If a hook fails, add its error to `problems`."""
     expansions: dict[str, Expansion] = {}
     for name, unit in rendering.units.items():
         driver = driver_of(unit)
@@ -53,11 +53,8 @@ def expand_units(
             )
     if not expansions:
         return rendering, {}
-    units = {
-        name: replace(unit, spec=expansions[name].spec) if name in expansions else unit
-        for name, unit in rendering.units.items()
-    }
-    return replace(rendering, units=units), expansions
+    expanded = {name: replace(rendering.units[name], spec=expansion.spec) for name, expansion in expansions.items()}
+    return replace(rendering, units={**rendering.units, **expanded}), expansions
 
 
 def expansion_errors(environment: str, rendering: Rendering, expansions: Mapping[str, Expansion]) -> list[NylError]:
@@ -101,7 +98,7 @@ class _Completions(Struct):
         resolved = unit.resolved(self.environment, spec)
         key = (unit.name, digest(spec))
         if key not in self.results:
-            with self.lock:  # drivers need not complete units concurrently
+            with self.lock:  # a driver's hook need not be thread-safe
                 completion = call_driver_hook(unit.rendered, "the inputs", lambda: self.hook(driver, resolved, source))
             if completion is None:
                 return None

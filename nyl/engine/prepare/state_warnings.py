@@ -10,7 +10,7 @@ from nyl.state.store import StateStore
 
 
 def offline_warnings(store: StateStore, snapshot: StateSnapshot) -> Iterator[Diagnostic]:
-    """Warn that a local copy may lack later deployments, so nyl cannot stop a run that would undo them."""
+    """With --local, warn that another clone may have deployed a later commit, which this run could undo."""
     record = snapshot.environment_record
     if not store.access.is_local or record is None:
         return

@@ -1,16 +1,16 @@
 """Open and read the states of a project's environments and previews.
 
 For example, `nyl status -e dev` calls `States(workspace).read(dev)`. That returns a `StateStore`, which accesses the
-refs of dev, and a `StateSnapshot` of their content. `ledger_of` makes a ledger from the two.
+refs of dev, and a `StateSnapshot` of their content. A state's *location* is its repository and refs.
 
-A state's *location* is its repository and refs. The default one has `refs/heads/nyl/dev/desired`, so `States` can
-also list the states whose Environment is no longer declared. It lists the previews by their refs too.
+With --local, a command works offline on a *local copy* of the state. Its commits there are *unpublished work* until
+`nyl state publish` pushes them.
 """
 
 from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
@@ -46,49 +46,112 @@ _PREVIEW_PATTERNS = RefPatterns(tips=(f"{PREVIEW_REFS}*",), complete=(_COORDINAT
 ReadState = tuple[StateStore, StateSnapshot]
 
 
+class _Batch(Struct):
+    """The environments whose refs are added to every fetch from their repository, to save round trips."""
+
+    names: frozenset[str] = frozenset()
+    has_all: bool = False
+    stores: dict[str, StateStore] = {}
+    """Stores opened only to ask which refs to fetch. They skip the check for unpublished work."""
+
+    def __contains__(self, name: str) -> bool:
+        return self.has_all or name in self.names
+
+
 class States(Struct, dict=True):
     """Opens and reads the states of a workspace's environments.
 
-    With --local, a command works offline on a *local copy* of the state. Its commits there are *unpublished work* until
-    `nyl state publish` pushes them. Most callers need `read` or `store`. These methods open a state:
-
-        By Environment   By name and location   Opens
-        store            -                      The remote state, unless work is unpublished. With --local, the copy.
-        unchecked        unchecked_at           The same, but without the check for unpublished work.
-        online           store_at               The remote state, even with --local.
-        local            -                      The local copy, even without --local.
-
-    Only `store` reuses a state that it has opened. The second column is for environments that need not be declared.
-
-    To save round trips, each fetch also includes the states of the environments in the *batch*, which starts empty.
+    A method that ends in `_at` takes a name and a location, so it also works for an environment that is not declared.
     """
 
     workspace: Workspace
     _stores: dict[str, StateStore] = {}
-    _batched_names: frozenset[str] = frozenset()
-    _batches_all: bool = False
-    _batch_stores: dict[str, StateStore] = {}
-    """Stores opened only to ask which refs to fetch for the batch. They skip the check for unpublished work."""
+    _batch: _Batch = field(default_factory=_Batch)
 
-    def batch(self, names: Iterable[str]) -> None:
-        """Include these environments in every later fetch from their repository."""
-        self._batched_names = frozenset(names)
-        self._batches_all = False
+    def store(self, environment: Environment) -> StateStore:
+        """Open the remote state or, with --local, the local copy. Repeated calls return the same store.
 
-    def batch_all(self) -> None:
-        """Include all environments in every later fetch from their repository, even undeclared ones."""
-        self._batches_all = True
+        Without --local, raises NYL-STATE-UNPUBLISHED if the local copy has unpublished work.
+        """
+        if environment.name not in self._stores:
+            store = self.unchecked(environment)
+            if not store.access.is_local and isinstance(store.access.remote, Remote):
+                check_published(store.access)
+            self._stores[environment.name] = store
+        return self._stores[environment.name]
 
-    def invalidate(self) -> None:
-        """Make the next read fetch again."""
-        self._fetcher.invalidate()
+    def unchecked(self, environment: Environment) -> StateStore:
+        """Open a state like `store`, but do not check for unpublished work. The caller must not write state."""
+        return self.unchecked_at(environment.name, environment.state)
+
+    def unchecked_at(self, environment: str, location: StateLocation) -> StateStore:
+        """Like `unchecked`, for any location."""
+        if self.workspace.is_local:
+            return self._local_at(environment, location)
+        return self.online_at(environment, location)
+
+    def online(self, environment: Environment) -> StateStore:
+        """Open the remote state, even with --local."""
+        return self.online_at(environment.name, environment.state)
+
+    def online_at(self, environment: str, location: StateLocation) -> StateStore:
+        """Like `online`, for any location."""
+        workspace = self.workspace
+        url = _push_url(location)
+        if url is None:
+            return self._open(environment, location, own_remote(workspace))
+        # A state in another repository is fetched into a separate local repository, its mirror.
+        return self._open(environment, location, mirror(workspace.repository, workspace.cache_folder, url))
+
+    def local(self, environment: Environment) -> StateStore:
+        """Open the local copy, even without --local."""
+        return self._local_at(environment.name, environment.state)
+
+    def _local_at(self, name: str, location: StateLocation) -> StateStore:
+        workspace = self.workspace
+        url = _push_url(location)
+        if url is not None:
+            # This mirror is outside the cache, because unpublished work must survive clearing the cache.
+            origin: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
+        else:
+            origin = own_remote(workspace)
+        online = self._open(name, location, origin)
+        if not isinstance(origin, Remote):
+            return online  # Without a remote, the state is already local and needs no copy.
+        # Until the copy has unpublished work, its `followed` refs show the commits that this clone has last `seen` on
+        # the remote. Those are known without a fetch.
+        read_known_tips = online.access.seen.newest_known_tips
+        copy = LocalCopy(origin.repository, origin.description, followed=online.refs.state, seen=read_known_tips)
+        return self._open(name, location, copy, is_local=True)
+
+    def _open(
+        self, environment: str, location: StateLocation, remote: RefStore, *, is_local: bool = False
+    ) -> StateStore:
+        workspace = self.workspace
+        repository = remote.repository
+        is_project_repository = repository is workspace.repository
+        parts = StateParts(
+            repository=repository,
+            remote=remote,
+            reader=workspace.objects if is_project_repository else ObjectReader(repository),
+            writer=CommitWriter(repository),
+            cache=workspace.cache,
+            clock=workspace.clock,
+            on_wait=lambda text: workspace.listener(Step(environment, text)),
+            is_local=is_local,
+            owner=WorkspaceOwner(workspace, location),
+            fetcher=self._fetcher,
+            secrets=workspace.stored_secrets,
+            on_snapshot=workspace.track_override,
+        )
+        return StateStore(parts, environment, location)
 
     def read(self, environment: Environment) -> ReadState:
         """Read a state without its lease, reusing a fetch made since this command's last push.
 
         If the environment is not in the batch, all environments join the batch, so that further reads need no fetch.
         """
-        if not self._is_batched(environment.name):
+        if environment.name not in self._batch:
             self.batch_all()
         store = self.store(environment)
         return store, store.read(cached=True)
@@ -106,19 +169,19 @@ class States(Struct, dict=True):
         return found
 
     def snapshot_at(self, name: str, location: StateLocation) -> StateSnapshot:
-        """Read the state of an environment that need not be declared. Raises NYL-STATE-FOREIGN and read errors."""
+        """Read a state, and raise NYL-STATE-FOREIGN if it belongs to another project."""
         store = self.unchecked_at(name, location)
         snapshot = store.read(cached=True)
         store.check_project(snapshot)
         return snapshot
 
     def default_locations(self) -> dict[str, StateLocation]:
-        """List the default state refs on the remote, by environment name."""
+        """List the remote's states that have a default location, by environment name."""
         remote = SourceRemote(self.workspace).refs
         pattern = _WILDCARD_LOCATION.desired_ref
         listing = self._fetcher.cached(remote, [pattern])
         if listing is None:
-            if self._batches_all and isinstance(remote, Remote):
+            if self._batch.has_all and isinstance(remote, Remote):
                 # Unlike a listing, this fetch includes the batch, so later reads can reuse it.
                 listing = self._fetcher.fetch(remote, _WILDCARD_LOCATION, RefPatterns(tips=(pattern,)))
             else:
@@ -175,7 +238,7 @@ class States(Struct, dict=True):
 
     def preview(self, name: str) -> ReadState | None:
         """Read a preview if it exists, reusing a fetch like `read`. Raises NYL-STATE-FOREIGN and read errors."""
-        store = self.store_at(name, StateLocation.of_preview(name))
+        store = self.online_at(name, StateLocation.of_preview(name))
         try:
             snapshot = store.read(cached=True)
         except NylError as error:
@@ -185,102 +248,37 @@ class States(Struct, dict=True):
         store.check_project(snapshot)
         return (store, snapshot) if snapshot.record.preview else None
 
-    def store(self, environment: Environment) -> StateStore:
-        """Open an environment's state. Without --local, raises NYL-STATE-UNPUBLISHED if there is unpublished work."""
-        if environment.name not in self._stores:
-            store = self.unchecked(environment)
-            if not store.access.is_local and isinstance(store.access.remote, Remote):
-                check_published(store.access)
-            self._stores[environment.name] = store
-        return self._stores[environment.name]
+    def batch(self, names: Iterable[str]) -> None:
+        """Replace the batch with these environments."""
+        self._batch.names = frozenset(names)
+        self._batch.has_all = False
 
-    def unchecked(self, environment: Environment) -> StateStore:
-        """Open a state without checking for unpublished work. The caller must not write to a state ref."""
-        return self.unchecked_at(environment.name, environment.state)
+    def batch_all(self) -> None:
+        """Add all environments to the batch, even undeclared ones."""
+        self._batch.has_all = True
 
-    def unchecked_at(self, environment: str, location: StateLocation) -> StateStore:
-        """Open a state like `unchecked`, for an environment that need not be declared."""
-        if self.workspace.is_local:
-            return self._local_at(environment, location)
-        return self.store_at(environment, location)
-
-    def online(self, environment: Environment) -> StateStore:
-        """Open the remote state, ignoring its local copy."""
-        return self.store_at(environment.name, environment.state)
-
-    def store_at(self, environment: str, location: StateLocation) -> StateStore:
-        """Open the remote state at any location, ignoring its local copy."""
-        workspace = self.workspace
-        url = _push_url(location)
-        if url is None:
-            return self._open(environment, location, own_remote(workspace))
-        # A state in another repository is fetched into a separate local repository, its mirror.
-        return self._open(environment, location, mirror(workspace.repository, workspace.cache_folder, url))
-
-    def local(self, environment: Environment) -> StateStore:
-        """Open the local copy, or the state itself if it has no remote."""
-        return self._local_at(environment.name, environment.state)
+    def invalidate(self) -> None:
+        """Make the next read fetch again."""
+        self._fetcher.invalidate()
 
     @cached_property
     def _fetcher(self) -> StateFetcher:
         return StateFetcher(omits_history=self.workspace.repository.is_shallow, companions=self._batched_refs)
 
-    def _is_batched(self, name: str) -> bool:
-        return self._batches_all or name in self._batched_names
-
     def _batched_refs(self, location: StateLocation) -> list[RefPatterns]:
         """Return the refs of the batched environments that share a location's repository."""
-        if not self._batches_all and not self._batched_names:
+        if not self._batch.has_all and not self._batch.names:
             return []
         url = _push_url(location)
-        refs = [_DEFAULT_REFS] if self._batches_all and url is None else []
+        refs = [_DEFAULT_REFS] if self._batch.has_all and url is None else []
         for name, environment in self.workspace.worktree.environments.items():
-            if self._is_batched(name) and _push_url(environment.state) == url:
-                if name not in self._batch_stores:
-                    self._batch_stores[name] = self.online(environment)
-                # Prefer the store that the command reads from, if it has opened one.
-                store = self._stores.get(name, self._batch_stores[name])
+            if name in self._batch and _push_url(environment.state) == url:
+                if name not in self._batch.stores:
+                    self._batch.stores[name] = self.online(environment)
+                # Each store caches which refs it has seen, so ask the one that the command reads from, if any.
+                store = self._stores.get(name, self._batch.stores[name])
                 refs.append(store.access.patterns())
         return refs
-
-    def _local_at(self, name: str, location: StateLocation) -> StateStore:
-        workspace = self.workspace
-        url = _push_url(location)
-        if url is not None:
-            # This mirror is outside the cache, because unpublished work must survive clearing the cache.
-            origin: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
-        else:
-            origin = own_remote(workspace)
-        online = self._open(name, location, origin)
-        if not isinstance(origin, Remote):
-            return online  # Without a remote, the state is already local and needs no copy.
-        # Until the copy has unpublished work, it shows the commits that the remote's state refs had when this clone
-        # last saw them. `read_known_tips` returns those without a fetch.
-        read_known_tips = online.access.seen.newest_known_tips
-        copy = LocalCopy(origin.repository, origin.description, followed=online.refs.state, seen=read_known_tips)
-        return self._open(name, location, copy, is_local=True)
-
-    def _open(
-        self, environment: str, location: StateLocation, remote: RefStore, *, is_local: bool = False
-    ) -> StateStore:
-        workspace = self.workspace
-        repository = remote.repository
-        is_project_repository = repository is workspace.repository
-        parts = StateParts(
-            repository=repository,
-            remote=remote,
-            reader=workspace.objects if is_project_repository else ObjectReader(repository),
-            writer=CommitWriter(repository),
-            cache=workspace.cache,
-            clock=workspace.clock,
-            on_wait=lambda text: workspace.listener(Step(environment, text)),
-            is_local=is_local,
-            owner=WorkspaceOwner(workspace, location),
-            fetcher=self._fetcher,
-            secrets=workspace.stored_secrets,
-            on_snapshot=workspace.track_override,
-        )
-        return StateStore(parts, environment, location)
 
 
 def ledger_of(store: StateStore, snapshot: StateSnapshot) -> Ledger:

@@ -5,13 +5,12 @@ about that. With --worktree, the run deploys the edit as a temporary commit, the
 checks that the environment allows this, and `snapshot_notice` warns that the results are not reproducible.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.prepare.content import CommitContent
 from nyl.engine.prepare.inputs import UnitCommits, UnitInputs
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import inputs_of
@@ -25,30 +24,27 @@ from nyl.project.units import RenderedUnit
 def uncommitted_notice(
     workspace: Workspace, environment: Environment, source: Source, units: Iterable[tuple[UnitCommits, UnitInputs]]
 ) -> tuple[Diagnostic, ...]:
-    """Warn about uncommitted declarations and input files. Reuses the `git status` that loaded the project."""
-    if source.commit != workspace.head or source.snapshot or source.is_proposal or source.override:
+    """Warn about uncommitted declarations and input files."""
+    # The user expects the edits to count only in a plain run from HEAD, not with --source or for a pull request.
+    is_plain_run_from_head = source.commit == workspace.head and not (source.is_proposal or source.override)
+    if not is_plain_run_from_head or source.snapshot:
         return ()
     changed = workspace.worktree_files.changed
     if not changed:
         return ()
     projects = (workspace.worktree, workspace.project_at(source.commit))
     relevant = {file for project in projects for file in _declaration_files(project, environment.name)}
+    # Globs are matched against a commit's listing. To find new input files, make up a listing of the changed files.
     changed_files = replace(workspace.content(source.commit), entries=_placeholder_listing(changed))
-    for unit, inputs in units:
-        relevant.update(_input_files(unit, inputs, changed_files))
+    for declared, resolved in units:
+        relevant.update(_input_files(declared, resolved, source.commit, changed_files.selected_paths))
     if relevant.isdisjoint(changed):
         return ()
     commands = "plan and reconcile" if environment.allow_unprotected_source else "plan"
-    return (
-        Diagnostic(
-            Code.SOURCE_UNCOMMITTED,
-            f"{environment.name} uses commit {source.commit[:12]} without the uncommitted changes to "
-            f"{enumerated(sorted(relevant & changed))}.",
-            f"commit the changes, or {commands} with --worktree",
-            Severity.WARNING,
-            environment.name,
-        ),
-    )
+    files = enumerated(sorted(relevant & changed))
+    message = f"{environment.name} uses commit {source.commit[:12]} without the uncommitted changes to {files}."
+    fix = f"commit the changes, or {commands} with --worktree"
+    return (Diagnostic(Code.SOURCE_UNCOMMITTED, message, fix, Severity.WARNING, environment.name),)
 
 
 def check_snapshot_source(workspace: Workspace, environment: Environment) -> None:
@@ -61,39 +57,27 @@ def check_snapshot_source(workspace: Workspace, environment: Environment) -> Non
     for unit in workspace.worktree.render(environment).units.values():
         if inputs_of(unit, workspace.driver_of(unit)).requires_commit:
             raise commit_required_error(unit).about(environment=environment.name)
-    raise NylError(
-        Code.SOURCE_UNREACHABLE,
-        f"Environment {environment.name} requires a commit on a protected ref and cannot use a working tree snapshot.",
-        f"commit and merge the changes, or set `spec.allowUnprotectedSource: true` on Environment {environment.name}",
-        environment=environment.name,
-    )
+    name = environment.name
+    message = f"Environment {name} requires a commit on a protected ref and cannot use a working tree snapshot."
+    fix = f"commit and merge the changes, or set `spec.allowUnprotectedSource: true` on Environment {name}"
+    raise NylError(Code.SOURCE_UNREACHABLE, message, fix, environment=name)
 
 
 def snapshot_notice(environment: str, source: Source) -> tuple[Diagnostic, ...]:
     """Warn with NYL-SOURCE-WORKTREE that a snapshot's results do not correspond to a commit."""
     if source.snapshot is None:
         return ()
-    return (
-        Diagnostic(
-            Code.SOURCE_WORKTREE,
-            f"{environment} uses working tree snapshot {source.commit}, which is based on "
-            f"{source.snapshot.base or 'no commit'} and includes uncommitted changes",
-            "commit the changes and run without --worktree for reproducible results",
-            Severity.WARNING,
-            environment,
-        ),
-    )
+    origin = f"is based on {source.snapshot.base or 'no commit'} and includes uncommitted changes"
+    message = f"{environment} uses working tree snapshot {source.commit}, which {origin}"
+    fix = "commit the changes and run without --worktree for reproducible results"
+    return (Diagnostic(Code.SOURCE_WORKTREE, message, fix, Severity.WARNING, environment),)
 
 
 def commit_required_error(unit: RenderedUnit) -> NylError:
     """Build NYL-WORKTREE-REFUSED for a unit whose kind requires a committed source."""
-    return NylError(
-        Code.WORKTREE_REFUSED,
-        f"Unit {unit.name} ({unit.kind}) requires a committed source and does not support --worktree.",
-        "commit the changes and run without --worktree",
-        unit=unit.name,
-        location=unit.location,
-    )
+    message = f"Unit {unit.name} ({unit.kind}) requires a committed source and does not support --worktree."
+    fix = "commit the changes and run without --worktree"
+    return NylError(Code.WORKTREE_REFUSED, message, fix, unit=unit.name, location=unit.location)
 
 
 def _declaration_files(project: Project, name: str) -> Iterator[str]:
@@ -107,16 +91,20 @@ def _declaration_files(project: Project, name: str) -> Iterator[str]:
 
 
 def _placeholder_listing(paths: Collection[str]) -> TreeListing:
-    """List paths as `<mode> <object ID> TAB <path> NUL` with a dummy mode and ID, so that globs can match them."""
+    """List paths as `<mode> <object ID> TAB <path> NUL` with a dummy mode and ID."""
     names = sorted(path.encode(errors="surrogateescape") for path in paths)
     return TreeListing(b"".join(b"100644 0\t%b\0" % name for name in names))
 
 
-def _input_files(unit: UnitCommits, inputs: UnitInputs, changed_files: CommitContent) -> Iterator[str]:
-    """Yield the committed input files, and the changed files that the globs match, which may be new."""
-    for files in unit.inputs.files:
-        if unit.contents[files.source].commit == changed_files.commit:
-            yield from inputs.paths[files.source]
-            # With an ignore file such as `.dockerignore`, `globs` are literal directory names, not patterns to match.
-            if not files.ignore:
-                yield from changed_files.selected_paths(files.globs)
+def _input_files(
+    declared: UnitCommits, resolved: UnitInputs, head: str, changed_matching: Callable[[Iterable[str]], set[str]]
+) -> Iterator[str]:
+    """Yield a unit's input files in commit `head`, and the changed files that its globs match, which may be new."""
+    for files in declared.inputs.files:
+        if declared.contents[files.source].commit != head:
+            continue  # These files come from another revision or repository.
+        yield from resolved.paths[files.source]
+        # With an ignore file such as `.dockerignore`, `globs` are literal directory names, and cannot be matched.
+        # A new file in such a directory therefore causes no warning.
+        if not files.ignore:
+            yield from changed_matching(files.globs)

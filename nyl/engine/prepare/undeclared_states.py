@@ -47,7 +47,7 @@ def _undeclared_in_clone(states: States) -> dict[str, StateLocation]:
     tips = {f"refs/heads/nyl/{branch}": commit for branch, commit in branches.items()}
     found: dict[str, StateLocation] = {}
     for name, location in _without_declared(default_locations_in(tips), declared).items():
-        documents = states.store_at(name, location).access.documents
+        documents = states.online_at(name, location).access.documents
         if documents.is_live(tips[location.desired_ref]):
             found[name] = location
     return found
@@ -84,19 +84,15 @@ def abandoned_warning(snapshot: StateSnapshot) -> Diagnostic | None:
     """Return the warning for a state without a declaration, or None if it records no units."""
     name = snapshot.environment
     documents = (*units_in_runs(snapshot).items(), *snapshot.desired.items())
+    # A unit without a `uid` never ran or was torn down, so it has no resources.
     units = sorted({unit for unit, document in documents if document.unit.uid})
     if not units:
         return None
-    return Diagnostic(
-        Code.ENVIRONMENT_UNKNOWN,
+    message = (
         f"Environment {name} is no longer declared, but its state still records units: {enumerated(units)}. "
-        "They will be neither updated nor torn down.",
-        Sentence(
-            "restore the Environment and run ",
-            command("teardown", name, all=True),
-            " before you remove it; if you renamed it, run ",
-            command("state move", "<new name>", from_environment=name),
-        ),
-        Severity.WARNING,
-        name,
+        "They will be neither updated nor torn down."
     )
+    teardown = command("teardown", name, all=True)
+    move = command("state move", "<new name>", from_environment=name)
+    fix = Sentence("restore the Environment and run ", teardown, " before you remove it; if you renamed it, run ", move)
+    return Diagnostic(Code.ENVIRONMENT_UNKNOWN, message, fix, Severity.WARNING, name)

@@ -45,14 +45,15 @@ if TYPE_CHECKING:
 KnownUnits = Mapping[str, RenderedUnit | None]
 """Enabled units by name, with None for those that failed to render."""
 
-Renderings = Callable[[str], KnownUnits | None]
-"""Returns another environment's units, or None if it does not exist."""
+UnitLookup = Callable[[str], KnownUnits | None]
+"""Returns a named environment's units, or None if it does not exist."""
 
 
 class ReferenceScope(Struct, frozen=True):
     """Everything that a reference can refer to, apart from the environment's rendered units."""
 
-    others: Renderings
+    others: UnitLookup
+    """Looks up the units of another environment."""
     environments: Iterable[str] = ()
     """The names of the declared environments, for suggestions in errors."""
     broken: Iterable[str] = ()
@@ -86,6 +87,7 @@ def check_units(
     """Check an environment's enabled units and their references, adding every error to `problems`.
 
     A reference may name one of `units`, or something in `scope`. Units with errors are returned too.
+    `expansions` has, by unit, the additions that its driver made from the project's configuration, such as claims.
     """
     producers = _PossibleProducers(own={**dict.fromkeys(scope.broken), **units}, scope=scope)
 
@@ -101,8 +103,8 @@ def check_units(
     for consumer in checked.values():
         required_types = expansions[consumer.name].types if consumer.name in expansions else {}
         _check_producers(consumer, environment, producers, required_types, report)
-        if requirements := tuple(_check_requirements(consumer, environment, producers, report)):
-            checked[consumer.name] = replace(consumer, requirements=requirements)
+        if required_attestations := tuple(_check_requirements(consumer, environment, producers, report)):
+            checked[consumer.name] = replace(consumer, requirements=required_attestations)
     for problem in (*_check_claims(units, expansions), *check_moved_from(units)):
         report(problem)
     producers_by_unit = {name: unit.needs for name, unit in checked.items()}
@@ -158,7 +160,7 @@ def _preview_target_errors(environment: Environment, unit: RenderedUnit) -> Iter
     """
     target = unit.spec["target"]
     if not environment.is_preview:
-        if "copy" in unit.spec:  # Expansion adds this field if the target is a copy.
+        if "copy" in unit.spec:  # The driver adds this field if the target is a copy.
             yield _invalid(unit, f"publishes the target of preview {target}", "publish a declared DeploymentTarget")
         return
     has_own_copy = "target" in environment.document["spec"]
@@ -307,12 +309,6 @@ def _check_claims(units: Mapping[str, RenderedUnit], expansions: Mapping[str, Ex
             owner = owners.setdefault(claim, name)
             if owner == name:
                 continue
-            unit = units[name]
-            other = units[owner]
-            yield NylError(
-                Code.RESOURCE_CLAIMED,
-                f"Unit {name} claims {claim}, which unit {owner} ({other.location}) already claims.",
-                "remove one of the two units, or give each a separate resource",
-                unit=name,
-                location=unit.location,
-            )
+            message = f"Unit {name} claims {claim}, which unit {owner} ({units[owner].location}) already claims."
+            fix = "remove one of the two units, or give each a separate resource"
+            yield NylError(Code.RESOURCE_CLAIMED, message, fix, unit=name, location=units[name].location)

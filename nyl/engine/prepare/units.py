@@ -35,10 +35,11 @@ class CheckedUnit(Struct, frozen=True):
     driver: Driver
     references: tuple[Reference, ...]
     needs: frozenset[str]
-    """Units of the same environment that must be current first."""
+    """The producers in the same environment."""
     foreign: frozenset[UnitAddress]
-    """Units of other environments that must be current first."""
+    """The producers in other environments."""
     promotions: tuple[PromotionReference, ...] = ()
+    """The `fromPromotion` references, which read values that were promoted to this environment."""
     requirements: tuple[Requirement, ...] = ()
     """The attestations that its producers must pass first."""
 
@@ -49,7 +50,7 @@ class CheckedUnit(Struct, frozen=True):
 
     @property
     def required(self) -> frozenset[UnitAddress]:
-        """The producers without which the unit cannot run.
+        """The producers, in any environment, without which the unit cannot run.
 
         This omits the *inferred* ones, whose resources the unit merely reads, as with `terraform_remote_state`.
         """
@@ -147,13 +148,10 @@ def call_driver_hook(unit: RenderedUnit, what: str, ask: Callable[[], T]) -> T:
     except NylError:
         raise
     except Exception as error:
-        raise NylError(
-            Code.DRIVER_INVALID,
-            f"The {unit.kind} driver failed to determine {what} of unit {unit.name}: {type(error).__name__}: {error}.",
-            "report this to the maintainers of the driver; `nyl get kinds` shows its package",
-            unit=unit.name,
-            location=unit.location,
-        ) from error
+        cause = f"{type(error).__name__}: {error}"
+        message = f"The {unit.kind} driver failed to determine {what} of unit {unit.name}: {cause}."
+        fix = "report this to the maintainers of the driver; `nyl get kinds` shows its package"
+        raise NylError(Code.DRIVER_INVALID, message, fix, unit=unit.name, location=unit.location) from error
 
 
 def recovery_policy(unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> RecoveryPolicy:
@@ -162,7 +160,7 @@ def recovery_policy(unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> Reco
 
 
 def needs_approval_to_rerun(unit: CheckedUnit) -> bool:
-    """Return whether a current unit runs again only with an approval."""
-    # With CONVERGE, nyl runs even an uncertain unit again automatically.
+    """Return whether running a current unit again, as with --reapply, needs an approval."""
+    # Only a unit with the recovery policy CONVERGE is known to be safe to run twice.
     is_safe_to_repeat = recovery_policy(unit, unit.rendered.spec) is RecoveryPolicy.CONVERGE
     return not is_safe_to_repeat or unit.rendered.approval is not None

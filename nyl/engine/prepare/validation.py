@@ -1,7 +1,7 @@
-"""Check a project's environments and the dependencies between them, without reading state.
+"""Check a project's declarations, without reading state.
 
-For example, the pre-push hook rejects a commit in which `app` reads an output that `db` does not declare. It calls
-`problems_of`, which takes every step of `ProjectCheck`, and then `tree_problems` for the Kubernetes resources.
+For example, the pre-push hook rejects a commit in which `app` reads an output that `db` does not declare. It gets that
+error from `problems_of`, and the errors in the Kubernetes resources from `kubernetes_errors`.
 
 `project.declared` has the Environments in the project's files. `project.environments` adds the command's previews.
 """
@@ -61,27 +61,24 @@ def problems_of(
     project: Project, folder: str, driver_of: DriverOf, tree: _Tree | None = None
 ) -> tuple[Diagnostic, ...]:
     """Return the errors that `ProjectCheck` finds in all environments. `folder` is the project's directory."""
-    check = ProjectCheck(project, folder, driver_of, tree, infers=False)
+    check = ProjectCheck(project, folder, driver_of, tree, infers_resource_dependencies=False)
     environments = [project.environments[name] for name in sorted(project.environments)]
-    found = [problem for environment in environments for problem in check.problems(environment)]
-    return (*found, *check.cycle(), *check.promotions())
+    found = [problem for environment in environments for problem in check.add_environment(environment)]
+    return (*found, *check.cycle_errors(), *check.promotion_errors())
 
 
 class ProjectCheck:
-    """Checks environments individually, then the dependencies between them.
-
-    Call `problems` for each environment first, as `problems_of` does. That makes it a *checked* environment. The other
-    results cover the checked environments: `cycle` finds dependency cycles, `promotions` and `path_warnings` check the
-    PromotionPaths, and `units` and `order` describe the environments.
+    """Checks each environment as it is added, and then the dependencies between the added environments.
 
     `folder` is the project's directory in the repository. `tree` returns the repository's files. If it is given, the
-    check also covers the two kinds of dependency that drivers derive from a unit's files:
+    check also covers the two kinds of dependency that drivers find in a unit's files:
 
     * On a directory, as with Terragrunt's `dependency` blocks.
-    * On a resource, as with `terraform_remote_state`. These never cause an error, and `infers=False` skips them.
+    * On a resource, as with `terraform_remote_state`. These never cause an error, so a caller can save time with
+      `infers_resource_dependencies=False`.
 
-    A unit's files may be in another revision or in a submodule. Pass `workspace` to fetch those. Otherwise they are
-    left out, and `repository` identifies the project's own URL.
+    A unit's files may be in another revision or in a submodule. With `workspace`, they are fetched, and otherwise left
+    out. Without it, pass `repository`, so that a source with the project's own URL is not taken for another repository.
     """
 
     def __init__(
@@ -93,9 +90,9 @@ class ProjectCheck:
         workspace: "Workspace | None" = None,
         repository: "Repository | None" = None,
         *,
-        infers: bool = True,
+        infers_resource_dependencies: bool = True,
     ) -> None:
-        self._infers_resource_dependencies = infers
+        self._infers_resource_dependencies = infers_resource_dependencies
         self._tree = tree
         self._workspace = workspace
         self._repository = repository
@@ -104,20 +101,22 @@ class ProjectCheck:
         self._driver_of = driver_of
         self._rendered: dict[str, _Rendered] = {}
         self.units: dict[str, Mapping[str, CheckedUnit]] = {}
-        """The units of each checked environment."""
+        """The units of each added environment."""
         self._producers: dict[str, frozenset[str]] = {}
-        """The environments that each checked environment depends on."""
+        """The environments that each added environment depends on."""
 
     @classmethod
-    def of_worktree(cls, workspace: "Workspace", *, infers: bool = True) -> Self:
+    def of_worktree(cls, workspace: "Workspace", *, infers_resource_dependencies: bool = True) -> Self:
         """Return the check that finds all dependencies in the working tree, and may fetch for that."""
         from nyl.engine.prepare.worktree_sources import worktree_source_tree
 
         tree = partial(worktree_source_tree, workspace)
-        return cls(workspace.worktree, workspace.project_folder, workspace.driver_of, tree, workspace, infers=infers)
+        project, folder = workspace.worktree, workspace.project_folder
+        infers = infers_resource_dependencies
+        return cls(project, folder, workspace.driver_of, tree, workspace, infers_resource_dependencies=infers)
 
-    def problems(self, environment: Environment) -> tuple[Diagnostic, ...]:
-        """Return an environment's rendering errors and the errors in its rendered units."""
+    def add_environment(self, environment: Environment) -> tuple[Diagnostic, ...]:
+        """Record an environment's units and dependencies, and return its errors."""
         problems = Problems()
         rendering_problems = self._render(environment).problems
         units = self._check_units(environment, problems)
@@ -129,7 +128,7 @@ class ProjectCheck:
         return (*rendering_problems.diagnostics, *problems.diagnostics)
 
     def warnings(self, environment: Environment) -> tuple[Diagnostic, ...]:
-        """Return an environment's warnings about templates and derived dependencies."""
+        """Return an environment's warnings about templates, and about the dependencies found in files."""
         return self._render(environment).rendering.warnings
 
     def _check_units(self, environment: Environment, problems: Problems) -> Mapping[str, CheckedUnit]:
@@ -160,29 +159,29 @@ class ProjectCheck:
 
     @property
     def unit_count(self) -> int:
-        """The number of unit declarations that the checked environments select."""
+        """The number of unit declarations that the added environments select."""
         project = self._project
         environments = (project.environments[name] for name in self._producers)
         return len({unit.location for environment in environments for unit in project.selected(environment)})
 
     def order(self) -> tuple[str, ...]:
-        """Return the checked environments with producers first, or in check order if they form a cycle."""
+        """Return the added environments with producers first, or in the order of addition if they form a cycle."""
         return tuple(self._producers) if cycle_of(self._producers) else dependency_order(self._producers)
 
-    def cycle(self) -> tuple[Diagnostic, ...]:
-        """Return NYL-DEPENDENCY-CYCLE if a checked environment is part of a cycle or depends on one."""
+    def cycle_errors(self) -> tuple[Diagnostic, ...]:
+        """Return NYL-DEPENDENCY-CYCLE if an added environment is part of a cycle or depends on one."""
         problems = Problems()
         collect_cycles(self.dependencies(), "Environments", problems)
         return problems.diagnostics
 
-    def promotions(self) -> tuple[Diagnostic, ...]:
-        """Return the errors in the PromotionPaths from or to the checked environments."""
+    def promotion_errors(self) -> tuple[Diagnostic, ...]:
+        """Return the errors in the PromotionPaths from or to the added environments."""
         return tuple(error.diagnostic for error in path_errors(self._project, self.units.keys(), self._known_units))
 
     def path_warnings(self) -> tuple[Diagnostic, ...]:
-        """Warn about unused PromotionPaths to the checked environments, unless an error may be the cause."""
+        """Warn about unused PromotionPaths to the added environments, unless an error may be the cause."""
         project = self._project
-        if self.promotions():
+        if self.promotion_errors():
             return ()
         for environment in project.environments.values():
             if list(source_errors(project, environment)):
@@ -190,7 +189,7 @@ class ProjectCheck:
         return tuple(warning for name in self.units for warning in unused_path_warnings(project, name))
 
     def dependencies(self) -> Mapping[str, frozenset[str]]:
-        """Return the producers of each checked environment, and of the environments that those depend on."""
+        """Return the producers of each added environment, and of the environments that those depend on."""
         producers = dict(self._producers)
         to_visit = sorted(frozenset[str]().union(*producers.values()))
         while to_visit:
@@ -204,15 +203,15 @@ class ProjectCheck:
     def _render(self, environment: Environment) -> _Rendered:
         if environment.name not in self._rendered:
             problems = Problems()
-            rendering = self._project.render_adding(environment, problems)
-            rendering = self._with_derived_dependencies(environment, rendering)
+            rendering = self._project.render_adding(environment, problems)  # adds its errors to `problems`
+            rendering = self._with_dependencies_from_files(environment, rendering)
             expanded, expansions = expand_units(environment.name, rendering, self._driver_of, self._project, problems)
             for error in expansion_errors(environment.name, expanded, expansions):
                 problems.add(error)
             self._rendered[environment.name] = _Rendered(expanded, expansions, problems)
         return self._rendered[environment.name]
 
-    def _with_derived_dependencies(self, environment: Environment, rendering: Rendering) -> Rendering:
+    def _with_dependencies_from_files(self, environment: Environment, rendering: Rendering) -> Rendering:
         if self._tree is None:
             return rendering
         if requires_directories(rendering, self._driver_of):
@@ -268,13 +267,16 @@ def _producer_environments(environment: Environment, units: Mapping[str, Checked
     return environment_dependencies(units.values()) - {environment.name}
 
 
-def tree_problems(project: Project, repository: Repository, tree: WholeTree | None = None) -> tuple[Diagnostic, ...]:
+def kubernetes_errors(
+    project: Project, repository: Repository, tree: WholeTree | None = None
+) -> tuple[Diagnostic, ...]:
     """Return the errors in a project's Kubernetes resources that can be found statically."""
     if project.kubernetes.is_empty:  # Other projects skip the slow import below.
         return ()
     from nyl.kubernetes.declared.validation import kubernetes_problems
 
-    return (*kubernetes_problems(project, own_place(repository), tree), *_state_branch_errors(project, repository))
+    project_url = own_place(repository)
+    return (*kubernetes_problems(project, project_url, tree), *_state_branch_errors(project, repository))
 
 
 def _state_branch_errors(project: Project, repository: Repository) -> Iterator[Diagnostic]:

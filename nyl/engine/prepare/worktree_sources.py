@@ -35,9 +35,10 @@ def worktree_source_tree(workspace: Workspace) -> SourceTree:
         return committed | {oid: _read_as_blob(on_disk[oid]) for oid in wanted & on_disk.keys()}
 
     head = workspace.head
+    # A Git filter, such as git-crypt, decrypts files on checkout. `FilteredFiles` reads committed files through it.
     filtered = FilteredFiles(workspace.repository, workspace.objects, workspace.listing(head)) if head else None
     listing = TreeListing.of(entries)
-    # Uncommitted files may be decrypted, so the results of analyzing them must not be cached on disk.
+    # With such a filter, uncommitted files may contain decrypted secrets. Do not cache their analysis on disk.
     uncacheable = on_disk.keys() if on_disk and _may_be_decrypted(workspace, on_disk.values()) else ()
     return SourceTree(listing, read_blobs, workspace.cache, filtered=filtered, private_blobs=uncacheable)
 

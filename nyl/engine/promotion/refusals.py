@@ -23,33 +23,38 @@ from nyl.state.model.promotions import PromotionRecord
 
 def unqualified_error(search: Search) -> NylError:
     """Explain why the newest candidate does not qualify, or that there is none."""
+    source = search.path.from_environment
+    choose_another = Sentence("choose a version from ", command("get states", source))
+    if newest := search.newest_candidate:
+        subject = f"The version of {source} at commit {newest.settled.source_commit[:12]}"
+        message = f"{subject} does not qualify for {search.request.path}: {enumerated(search.obstacles(newest))}."
+        code, fix = _code_and_fix(search, newest, choose_another)
+    else:
+        code = Code.PROMOTE_NO_EVIDENCE
+        message, fix = _no_candidate(search, choose_another)
+    is_source_unsettled = not search.request.names_version and search.source_versions.current is None
+    if is_source_unsettled:
+        settle = Sentence("run ", command("reconcile", source), " until all units are current, then promote again")
+        return NylError(code, f"{message} {unsettled_reason(search.source_versions)}", settle)
+    return NylError(code, message, fix)
+
+
+def _no_candidate(search: Search, choose_another: str) -> tuple[str, str]:
+    """Return the message and fix for a request that matches no version."""
     request = search.request
     source = search.path.from_environment
-    newest = search.newest_candidate
-    code = Code.PROMOTE_NO_EVIDENCE
-    fix: str = Sentence("choose a version from ", command("get states", source))
-    if newest is not None:
-        subject = f"The version of {source} at commit {newest.settled.source_commit[:12]}"
-        message = f"{subject} does not qualify for {request.path}: {enumerated(search.obstacles(newest))}."
-        code, fix = _code_and_fix(search, newest, fix)
-    elif request.state_revision is not None:
-        message = f"--state-revision {request.state_revision} does not identify a version of {source}."
-    elif request.revision is not None:
-        message = f"Environment {source} has no completely deployed version of source commit {request.revision}."
-        on_terminal = Sentence(
-            fix, ", and pass its source commit to --revision or the first column to --state-revision"
-        )
-        in_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
-        fix = Sentence(Phrase(on_terminal, in_workflow=in_workflow))
-        if search.stages and (record_commit_fix := unrecorded_commit_fix(search.stages.workspace.worktree, source)):
-            fix = Sentence(record_commit_fix, "; otherwise, ", fix)
-    else:
+    if request.state_revision is not None:
+        return f"--state-revision {request.state_revision} does not identify a version of {source}.", choose_another
+    if request.revision is None:
         newer = f" newer than that of promotion {search.path_record.sequence}" if search.path_record else ""
-        message = f"Environment {source} has no completely deployed version{newer}."
-    if not request.names_version and search.states.current is None:
-        message += f" {unsettled_reason(search.states)}"
-        fix = Sentence("run ", command("reconcile", source), " until all units are current, then promote again")
-    return NylError(code, message, fix)
+        return f"Environment {source} has no completely deployed version{newer}.", choose_another
+    message = f"Environment {source} has no completely deployed version of source commit {request.revision}."
+    pass_it = ", and pass its source commit to --revision or the first column to --state-revision"
+    in_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
+    fix = Sentence(Phrase(Sentence(choose_another, pass_it), in_workflow=in_workflow))
+    if search.histories and (record_commit := unrecorded_commit_fix(search.histories.workspace.worktree, source)):
+        return message, Sentence(record_commit, "; otherwise, ", fix)
+    return message, fix
 
 
 def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) -> tuple[Code, str]:
@@ -58,24 +63,25 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
     commit = version.settled.source_commit
     is_automatic = not search.request.names_version
     promote_by_name = command("promote", path=search.path.name, revision=commit[:12], reason="TEXT")
-    if is_automatic and search.goes_back(commit, version=None):
+    if is_automatic and search.goes_back(commit):  # It is older than the commit that was last promoted.
         fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", promote_by_name)
         return Code.PROMOTE_ROLLBACK, fix
-    if blocking := search.blocking(search.rejections(version)):
-        failed_in_source = all(isinstance(each, FailedAttestation) and each.environment == source for each in blocking)
+    if rejections := search.blocking(search.rejections(version)):  # those that no option overrides
+        failed_in_source = all(isinstance(one, FailedAttestation) and one.environment == source for one in rejections)
         can_retest = failed_in_source and version.ended_at is None  # The source still runs this version unchanged.
-        first_fix = retest_fix(source, version, blocking) if can_retest else choose_another
-        return _rejection_code(blocking), Sentence(first_fix, "; ", _override_fix(search, commit))
-    # Nothing rejects the version, so it lacks attestations or soak time, or the source has undone its commit.
-    if search.requirements.level is EvidenceLevel.ATTESTED and not version.declared:
+        first_fix = retest_fix(source, version, rejections) if can_retest else choose_another
+        return _rejection_code(rejections), Sentence(first_fix, "; ", _override_fix(search, commit))
+    only_attestations = Requirements(search.requirements.level, soak_time=None)
+    requires_attestations = only_attestations.level is EvidenceLevel.ATTESTED
+    if requires_attestations and not version.declared:  # Its commit declares no attestations.
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
     elif version.ended_at is not None:  # The source has changed or drifted since it settled.
         waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
         # The workflow `nyl-promote` has no input that waives evidence.
         fix = choose_another if is_automatic else Sentence(choose_another, Phrase(waive, in_workflow=""))
-    elif missing_evidence(version, Requirements(search.requirements.level, soak_time=None), search.now):
+    elif missing_evidence(version, only_attestations, search.now):
         fix = Sentence(retest_fix(source, version, rejections=()), ", or ", choose_another)
-    elif is_automatic and search.undone_message(version):
+    elif is_automatic and search.undone_message(version):  # The source has since reverted it.
         fix = Sentence(f"wait for a newer version in {source}, or run ", promote_by_name)
     elif version.soaked_until(search.now) < search.now:  # A live or unimported run has stopped the soak time.
         fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose_another)
@@ -84,24 +90,23 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
     return Code.PROMOTE_NO_EVIDENCE, fix
 
 
-def unconfirmed_rollback_error(path: PromotionPath, record: PromotionRecord, is_rollback: bool) -> NylError:
-    """Refuse a rollback without a reason, or an automatic promotion after the rollback `record`."""
-    promotion = f"promotion {record.sequence} to {path.to_environment}"
-    if is_rollback:
-        message = f"The requested version is older than that of {promotion}. A rollback requires a reason."
-        fix = Phrase("repeat the command with --reason TEXT", in_workflow="start the workflow again with a `reason`")
-        return NylError(Code.PROMOTE_ROLLBACK, message, Sentence(fix))
+def unconfirmed_rollback_error(path: PromotionPath, last_promotion: PromotionRecord) -> NylError:
+    """Refuse a rollback without a reason."""
+    promotion = f"promotion {last_promotion.sequence} to {path.to_environment}"
+    message = f"The requested version is older than that of {promotion}. A rollback requires a reason."
+    fix = Phrase("repeat the command with --reason TEXT", in_workflow="start the workflow again with a `reason`")
+    return NylError(Code.PROMOTE_ROLLBACK, message, Sentence(fix))
+
+
+def paused_error(path: PromotionPath, rollback: PromotionRecord) -> NylError:
+    """Refuse a promotion that follows a rollback, and lacks an explicit version or a reason."""
+    promotion = f"promotion {rollback.sequence} to {path.to_environment}"
+    message = f"Because {promotion} was a rollback, the next one requires an explicit version and a reason."
     listing = Sentence("from ", command("get states", path.from_environment))
-    return NylError(
-        Code.PROMOTE_ROLLBACK,
-        f"Because {promotion} was a rollback, the next one requires an explicit version and a reason.",
-        Sentence(
-            "choose a commit with a fix ",
-            Phrase(listing, in_workflow=f"that {path.from_environment} has deployed"),
-            ", then run ",
-            command("promote", path=path.name, revision="COMMIT", reason="TEXT"),
-        ),
-    )
+    where = Phrase(listing, in_workflow=f"that {path.from_environment} has deployed")
+    promote = command("promote", path=path.name, revision="COMMIT", reason="TEXT")
+    fix = Sentence("choose a commit with a fix ", where, ", then run ", promote)
+    return NylError(Code.PROMOTE_ROLLBACK, message, fix)
 
 
 def rejected_error(search: Search, commit: str, rejections: Sequence[Rejection]) -> NylError:
@@ -119,13 +124,14 @@ def rejection_notice(search: Search, record: PromotionRecord, severity: Severity
     path = search.path
     commit = record.source_commit
     rejections = search.later_rejections(record)
-    if not (rejections and search.stages):
+    if not (rejections and search.histories):
         return ()
     reasons = enumerated(describe_rejection(each, path.from_environment, commit) for each in rejections)
     message = f"Commit {commit[:12]} is promoted to {path.to_environment}, but has since been rejected: {reasons}."
     fix = "promote a corrected version"
-    older_records = (each for each in search.stages.records(path) if search.goes_back(each.source_commit, version=None))
-    if older := next(older_records, None):
+    # Suggest returning to a record whose commit is older than that of the last promotion.
+    records = search.histories.records_to_restore(path)
+    if older := next((each for each in records if search.goes_back(each.source_commit)), None):
         withdraw = command("promote", path=path.name, revision=older.source_commit[:12], reason="TEXT")
         fix = Sentence("withdraw it with ", withdraw)
     fix = Sentence(fix, "; ", _override_fix(search, commit))

@@ -1,8 +1,8 @@
-"""Look ahead to the reconcile that deploys a promoted rollback, before the promotion (`record`) is stored.
+"""Look ahead to the reconcile that follows a rollback with `nyl promote`, before the promotion is stored.
 
-Suppose that prod goes back to v1. `check_rollback` refuses that if a unit of v1 reads a value that another environment
-no longer provides. Otherwise, it warns about the scripts that run again, such as a migration.
-A `Survey` compares the units of v1 (`prepared`) with prod's state (`snapshot`). Its `resolutions` have their statuses.
+Suppose that prod goes back to v1. `check_rollback` surveys prod: it works out the status that each unit of v1 would
+have. It refuses the rollback if a unit reads a value that another environment no longer provides. Otherwise, it warns
+about the scripts that would run again, such as a migration.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -34,7 +34,7 @@ from nyl.units.driver import RecoveryPolicy
 def check_rollback(
     workspace: Workspace, environment: Environment, record: PromotionRecord, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
-    """List the scripts that the target's next reconcile runs again after a rollback.
+    """Warn about the scripts that the next reconcile runs again, once the promotion `record` is stored.
 
     Raises NYL-PROMOTION-INVALID if that reconcile could not deploy the rollback's commit.
     """
@@ -48,7 +48,8 @@ def check_rollback(
         message = f"Cannot list the scripts that the rollback runs again: {error.diagnostic.message}"
         plan = Sentence("run ", command("plan", name))
         return (Diagnostic(Code.PROMOTE_RERUN, message, plan, Severity.WARNING, name),)
-    # A path that passes only values leaves the units' declarations, and so the producers that they read, unchanged.
+    # Only the PromotionPath in the environment's `source` supplies its commit. Any other path passes only values, and
+    # so cannot change which producers the units read.
     promotes_source_commit = environment.source.promotion_path == record.path
     if promotes_source_commit:
         problems = Problems()
@@ -61,13 +62,15 @@ def check_rollback(
 def _producer_errors(states: States, survey: Survey) -> Iterator[NylError]:
     """Yield an error for each use of a unit or value that another environment no longer provides."""
     prepared = survey.prepared
-    producers = ForeignProducers(states, states.workspace.worktree.declared, preceding={}, source=prepared.source)
+    environments = states.workspace.worktree.declared
+    # Assume that the reconcile deploys no other environment first.
+    producers = ForeignProducers(states, environments, preceding={}, source=prepared.source)
     for unit in prepared.units.values():
         resolution = survey.resolutions[unit.name]
         if resolution.status is DecisionStatus.HELD or resolution.is_skipped:
             continue
-        required_from_other_environments = unit.foreign & unit.required
-        for address in sorted(required_from_other_environments, key=str):
+        required_producers_in_other_environments = unit.foreign & unit.required
+        for address in sorted(required_producers_in_other_environments, key=str):
             references = (reference for reference in unit.references if reference.producer == address)
             if obstacle := _lasting_obstacle(producers, address, references):
                 yield _undeployable(survey, unit, obstacle)
@@ -89,44 +92,35 @@ def _lasting_obstacle(
 
 
 def _undeployable(survey: Survey, unit: CheckedUnit, obstacle: Unavailable) -> NylError:
-    """Build the error of a unit that a rollback would leave blocked. `obstacle` says which producer it lacks."""
-    name = survey.prepared.name
+    environment = survey.prepared.name
     fix = obstacle.fix
     if unit.name in survey.snapshot.desired:
-        hold = command("hold", name, unit=unit.name, reason=REASON)
+        hold = command("hold", environment, unit=unit.name, reason=REASON)
         fix = Clauses(fix, Sentence("to roll back only the other units, run ", hold, " first"))
-    return NylError(
-        Code.PROMOTION_INVALID,
-        Sentence(
-            f"Cannot roll {name} back to commit {survey.prepared.source.commit[:12]}, ",
-            f"because unit {unit.name} would be blocked: ",
-            obstacle.reason,
-            ".",
-        ),
-        fix,
-        environment=name,
-        unit=unit.name,
-        location=unit.rendered.location,
-    )
+    refusal = f"Cannot roll {environment} back to commit {survey.prepared.source.commit[:12]}, "
+    message = Sentence(refusal, f"because unit {unit.name} would be blocked: ", obstacle.reason, ".")
+    location = unit.rendered.location
+    return NylError(Code.PROMOTION_INVALID, message, fix, environment=environment, unit=unit.name, location=location)
 
 
-def _rerun_warnings(name: str, survey: Survey) -> tuple[Diagnostic, ...]:
-    """Warn about the scripts that a rollback runs again in the environment `name`, and say how to start it."""
+def _rerun_warnings(environment: str, survey: Survey) -> tuple[Diagnostic, ...]:
+    """Warn about the scripts that a rollback runs again, and say how to start it."""
     to_recover = [unit for unit in survey.prepared.order if _needs_recovery(survey, unit)]
     scripts = list(_rerun_scripts(survey, to_recover))
     if not scripts:
         return ()
-    message = f"The rollback runs these scripts again in {name}: {', '.join(scripts)}."
-    reconcile = Sentence("run ", command("reconcile", name, no_destroy=True), " to roll back")
-    # A `Phrase` has one text for terminals, and another for reports on GitHub. The workflow `nyl-promote` reconciles by
-    # itself, so its report explains how to review the scripts first (`REVIEW_SCRIPTS`).
-    fix = Sentence(Phrase(reconcile, in_workflow=Sentence(REVIEW_SCRIPTS)))
+    message = f"The rollback runs these scripts again in {environment}: {', '.join(scripts)}."
+    reconcile = Sentence("run ", command("reconcile", environment, no_destroy=True), " to roll back")
+    # A `Phrase` has one text for terminals, and another for reports on GitHub. The workflow `nyl-promote` reconciles
+    # automatically, so its report explains how to review the scripts first (`REVIEW_SCRIPTS`).
     if to_recover:
         check = f"check what the last execution of {enumerated(to_recover)} changed and run "
-        retries = listed(retry_command(name, unit) for unit in to_recover)
-        only_in_workflow = Phrase("", in_workflow=Sentence(REVIEW_SCRIPTS, "; "))
-        fix = Sentence(only_in_workflow, check, retries, ", then ", reconcile)
-    return (Diagnostic(Code.PROMOTE_RERUN, message, fix, Severity.WARNING, name),)
+        retries = listed(retry_command(environment, unit) for unit in to_recover)
+        review_first = Phrase("", in_workflow=Sentence(REVIEW_SCRIPTS, "; "))
+        fix = Sentence(review_first, check, retries, ", then ", reconcile)
+    else:
+        fix = Sentence(Phrase(reconcile, in_workflow=Sentence(REVIEW_SCRIPTS)))
+    return (Diagnostic(Code.PROMOTE_RERUN, message, fix, Severity.WARNING, environment),)
 
 
 def _needs_recovery(survey: Survey, name: str) -> bool:
@@ -168,7 +162,5 @@ def _rerun_scripts(survey: Survey, to_recover: Collection[str]) -> Iterator[str]
 def _is_left_as_is(survey: Survey, name: str) -> bool:
     """Return whether the rollback skips a unit, because it has `forwardOnly: true` or is already current."""
     resolution = survey.resolutions[name]
-    # A skipped `forwardOnly` unit stays at the commit that it last ran from.
-    is_skipped_as_forward_only = bool(resolution.kept_commit)
-    has_current_receipt = resolution.decision.readable
-    return is_skipped_as_forward_only or has_current_receipt
+    # Only a skipped `forwardOnly` unit has a `kept_commit`, and consumers may read only a current receipt.
+    return bool(resolution.kept_commit) or resolution.decision.readable

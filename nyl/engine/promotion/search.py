@@ -1,15 +1,17 @@
 """Find the version that `nyl promote` should copy from a source environment to a target.
 
-Suppose that a PromotionPath (`path`) leads from dev to prod. prod stores a *record* of each promotion, numbered by
-`sequence`. It has received v1 and then v2:
+Suppose that a PromotionPath (`path`) leads from dev to prod. prod stores a *record* of each promotion. It has received
+v1 and then v2, and dev has since deployed v3:
 
-    nyl promote                 `find` returns dev's newest version without `obstacles`, such as v3.
-    nyl promote --revision v1   `restored` is the record of v1, which this rollback repeats. If no reconcile has
-                                deployed v2, the rollback only `withdraws` it.
+    nyl promote                 `find` returns dev's newest version without `obstacles`, here v3.
+    nyl promote --revision v1   This is a rollback. `restored` is the record of v1, which it repeats.
 
-A version needs the *evidence* that the path requires: attestations and soak time. It is *rejected* if it has failed a
-test in dev or an environment before dev, or if a promotion has rolled any of them or prod back from it. If dev itself
-has gone back from v3, or reverted one of its changes, v3 is *undone*, and is promoted only if the request names it.
+These obstacles would keep v3 from qualifying:
+
+* It *goes back*: its commit is older than that of v2.
+* It is *rejected*: it has failed a test in dev or an environment before dev, or a promotion has rolled it back.
+* It lacks the *evidence* that the path requires: attestations and soak time.
+* It is *undone*: dev has since returned to an older commit, or reverted one of its changes.
 
 A version's ID is its `desired_commit`, a commit of nyl's state. A record has it in `record.state.desired_commit`.
 """
@@ -44,9 +46,8 @@ from nyl.engine.rules.versions import (
     serialized_values,
 )
 from nyl.git.config import Identity
-from nyl.project.resources import Environment, EvidenceLevel, PromotionPath
+from nyl.project.resources import EvidenceLevel, PromotionPath
 from nyl.state.model.promotions import IgnoredAttestation, PromotionRecord
-from nyl.state.model.snapshot import StateSnapshot
 
 SEARCHED_VERSIONS = 100
 """The number of versions to consider if the request does not name one."""
@@ -82,23 +83,22 @@ class PromoteRequest(Struct, frozen=True):
 
 
 class Search(Struct, frozen=True, dict=True):
-    """Finds the version to promote for one request.
-
-    `states` are the source's versions, newest first. `records` has the target's newest record for each path name.
-    `stages` looks up commit ancestry, earlier promotions and the tests of all environments up to the target. If it is
-    None, no version counts as restored or undone, and only its own stored failures reject it.
-
-    Use `restored` first, and `find` if that is None. `find` tests each of the `_candidates` for `obstacles`, which
-    combines `goes_back`, the `blocking` ones of its `rejections`, the `requirements` and `undone_message`.
-    """
+    """Finds the version to promote for one request."""
 
     path: PromotionPath
     request: PromoteRequest
     states: SettledVersions
     records: Mapping[str, PromotionRecord]
+    """The target's newest record for each path name."""
     now: Instant
     declared_paths: Collection[str]
-    stages: Stages | None = None
+    histories: Stages | None = None
+    """Looks up commit ancestry, and the past promotions and tests of each environment. Every command passes it."""
+
+    @property
+    def source_versions(self) -> SettledVersions:
+        """The source's versions, newest first."""
+        return self.states
 
     @property
     def path_record(self) -> PromotionRecord | None:
@@ -115,58 +115,44 @@ class Search(Struct, frozen=True, dict=True):
     def requirements(self) -> Requirements:
         """The evidence that a version needs."""
         if self.request.waives_evidence:
-            return Requirements(EvidenceLevel.PUBLISHED, None, self.request.ignored)
+            return Requirements(EvidenceLevel.PUBLISHED, None, self.request.ignored)  # Receipts are enough.
         return Requirements(self.path.evidence, self.path.required_soak_time, self.request.ignored)
 
     @property
     def newest_candidate(self) -> SettledVersion | None:
-        """The newest candidate (see `_candidates`), whether or not it qualifies."""
+        """The newest version that the request could promote, whether or not it qualifies."""
         return next(self._candidates(), None)
 
     @cached_property
     def restored(self) -> PromotionRecord | None:
         """The earlier record that a rollback returns to, such as that of v1. None for any other request."""
-        request = self.request
         last_promotion = self.last_promotion
-        if not (request.names_version and last_promotion and self.stages):
+        if not (self.request.names_version and last_promotion and self.histories):
             return None
-        if last_promotion.rollback and request.selects(last_promotion):
+        if last_promotion.rollback and self.request.selects(last_promotion):
             return last_promotion  # The request repeats the last rollback.
-        # Stop early for a newer commit. It is no rollback, and the search below would read every record in vain.
-        if named_version := self.newest_candidate:
-            is_older = self.stages.goes_back(named_version.settled.source_commit, last_promotion.source_commit)
-            if is_older is False:  # None means that the commits' ancestry does not decide it
-                return None
-        matching_records = filter(request.selects, self.stages.records(self.path))  # newest first, deployed preferred
-        record = next(matching_records, None)
-        if record is None:
-            return None  # The target has never received this version.
-        if record.path != self.path.name:
-            # The record is from a path that no longer exists. That may be this path's old name, but also a separate
-            # path with other values. Prefer a record of this version under the present name.
-            record = next((each for each in matching_records if each.path == self.path.name), record)
-        is_rollback = self.goes_back(record.source_commit, self.states.named(record.state.desired_commit))
-        return record if is_rollback else None
+        # A newer commit is no rollback, so do not read every record in vain.
+        if (named := self.newest_candidate) and self._is_older_by_ancestry(named.settled.source_commit) is False:
+            return None
+        record = self._requested_record(self.histories)
+        if record and self.goes_back(record.source_commit, self.version_of(record)):
+            return record
+        return None
 
-    def withdraws(self, restored: PromotionRecord) -> bool:
-        """Return whether a rollback only withdraws undeployed promotions, because the target still runs `restored`."""
-        if restored is self.last_promotion or self.stages is None:
-            return restored.withdraws  # Repeating a rollback does not change whether it was a withdrawal.
-        name = self.path.to_environment
-        target = self.stages.log(name).states.snapshot
-        environment = self.stages.workspace.worktree.environments[name]
-        if any(run.record.operation == "reconcile" for run in target.runs.values()):
-            return False  # An interrupted run may have deployed a part of the newer promotion.
-        deployment = target.environment_record
-        applied_sequence = (deployment.applied_promotion_sequence if deployment else None) or 0
-        records = self.stages.history(self.path)  # newest first
-        running = next((record for record in records if record.sequence <= applied_sequence), None)
-        if running is None or running == self.last_promotion:
-            return False  # The target has deployed no promotion, or already the newest one.
-        is_rollback_or_hotfix = running.pauses or not is_applied(running, target, environment)
-        if is_rollback_or_hotfix:
-            return False
-        return Version.of(running) == Version.of(restored)
+    def _requested_record(self, histories: Stages) -> PromotionRecord | None:
+        """Return the record with which the target received the requested version, if it ever did."""
+        under_other_name = None
+        for record in filter(self.request.selects, histories.records_to_restore(self.path)):
+            if record.path == self.path.name:
+                return record
+            # The record's path no longer exists. It may be this path's old name, but also a separate path with other
+            # values, so its record is only a fallback.
+            under_other_name = under_other_name or record
+        return under_other_name
+
+    def version_of(self, record: PromotionRecord) -> SettledVersion | None:
+        """Return the version that a record promoted, or None if the source's history no longer has it."""
+        return self.source_versions.named(record.state.desired_commit)
 
     def find(self) -> SettledVersion | None:
         """Return the newest candidate that qualifies, or that is already promoted, even if it has failed since."""
@@ -177,12 +163,12 @@ class Search(Struct, frozen=True, dict=True):
         return _is_recorded(self.path_record, self.path, version)
 
     def obstacles(self, version: SettledVersion) -> tuple[str, ...]:
-        """Return why a version does not qualify: it goes back, is rejected, lacks evidence or was undone."""
+        """Return why a version does not qualify. Only a request that names it may go back or promote it if undone."""
         commit = version.settled.source_commit
         source = self.path.from_environment
         is_automatic = not self.request.names_version
         # A source that deploys an older commit again must not roll the target back.
-        if is_automatic and self.last_promotion and self.goes_back(commit, version=None):
+        if is_automatic and self.last_promotion and self.goes_back(commit):
             return (
                 f"it would move {self.path.to_environment} back from commit {self.last_promotion.source_commit[:12]}",
             )
@@ -198,8 +184,8 @@ class Search(Struct, frozen=True, dict=True):
 
     def later_rejections(self, record: PromotionRecord) -> tuple[Rejection, ...]:
         """Return what has rejected a record's version since it was promoted."""
-        version = self.states.named(record.state.desired_commit)
-        found = self.stages.rejections(self.path, Version.of(record), version, record) if self.stages else ()
+        version = self.version_of(record)
+        found = self.histories.rejections(self.path, Version.of(record), version, record) if self.histories else ()
         # Leave out the rejections that a person accepted in this promotion. Also leave out unreadable environments:
         # the target has accepted this version before, so their outage must not prevent a rollback.
         return tuple(each for each in found if not (isinstance(each, UnreadableStage) or is_overridden(each, record)))
@@ -208,13 +194,13 @@ class Search(Struct, frozen=True, dict=True):
         """Return what rejects a version, in the target, the source or an environment before it."""
         commit = version.settled.source_commit
         commit_and_values = Version(commit, serialized_values(available_values(self.path, version)))
-        from_stages = self.stages.rejections(self.path, commit_and_values, version) if self.stages else ()
-        # `stages` finds failed tests by source commit, so it misses a `fail` if another deployment of the commit has
+        from_history = self.histories.rejections(self.path, commit_and_values, version) if self.histories else ()
+        # The history is searched by source commit. That misses a `fail` if another deployment of the commit has
         # passed since, or if it was recorded for another commit. Add those from the version's own stored results.
         source = self.path.from_environment
         already_found = {
             (each.scope, each.name)
-            for each in from_stages
+            for each in from_history
             if isinstance(each, FailedAttestation) and each.environment == source
         }
         only_in_version = failures(version) - already_found
@@ -223,7 +209,7 @@ class Search(Struct, frozen=True, dict=True):
             for each in recorded_evidence(version)
             if (each.scope, each.name) in only_in_version
         ]
-        return (*stored_failures, *from_stages)
+        return (*stored_failures, *from_history)
 
     def blocking(self, rejections: Iterable[Rejection]) -> tuple[Rejection, ...]:
         """Return the rejections that neither --allow-rejected nor --ignore-attestation overrides."""
@@ -236,28 +222,33 @@ class Search(Struct, frozen=True, dict=True):
 
         return tuple(each for each in rejections if not is_ignored(each))
 
-    def goes_back(self, commit: str, version: SettledVersion | None) -> bool:
+    def goes_back(self, commit: str, version: SettledVersion | None = None) -> bool:
         """Return whether a commit is older than that of the last promotion.
 
-        Git ancestry decides if it can. Otherwise, the commit's `version` must have settled before the promoted one.
-        With `version=None`, only ancestry counts.
+        If Git ancestry does not decide that, as after a hotfix, pass the commit's `version` to compare when it settled.
         """
-        if self.last_promotion is None:
+        is_older = self._is_older_by_ancestry(commit)
+        if is_older is not None:
+            return is_older
+        if version is None or self.last_promotion is None:
             return False
-        is_older = self.stages.goes_back(commit, self.last_promotion.source_commit) if self.stages else None
-        if is_older is not None or version is None:
-            return bool(is_older)
-        promoted = self.states.named(self.last_promotion.state.desired_commit)
+        promoted = self.version_of(self.last_promotion)
         return promoted is not None and _settled_before(version, promoted)
+
+    def _is_older_by_ancestry(self, commit: str) -> bool | None:
+        """Compare a commit with that of the last promotion. Return None if ancestry does not decide."""
+        if self.last_promotion is None or self.histories is None:
+            return None
+        return self.histories.goes_back(commit, self.last_promotion.source_commit)
 
     def undone_message(self, version: SettledVersion) -> str:
         """Return a message if the source has undone a version, or else an empty string."""
-        if self.stages is None:
+        if self.histories is None:
             return ""
         earlier: list[SettledVersion] = []
-        if version is not self.states.current:
+        if version is not self.source_versions.current:
             earlier = [other for other in self._recent() if _settled_before(other, version)]
-        if not self.stages.is_undone(self.path.from_environment, version, earlier):
+        if not self.histories.is_undone(self.path.from_environment, version, earlier):
             return ""
         return f"Environment {self.path.from_environment} has undone commit {version.settled.source_commit[:12]}."
 
@@ -266,33 +257,26 @@ class Search(Struct, frozen=True, dict=True):
         request = self.request
         record = self.path_record
         if request.state_revision is not None:
-            yield from filter(None, [self.states.named(request.state_revision)])
+            yield from filter(None, [self.source_versions.named(request.state_revision)])
         elif request.revision is not None:
-            yield from (each for each in self.states if each.settled.source_commit.startswith(request.revision))
+            yield from (
+                each for each in self.source_versions if each.settled.source_commit.startswith(request.revision)
+            )
         else:
             for version in self._recent():
                 # Skip the promoted version once the source has moved on. If nothing newer qualifies, `nyl promote` then
                 # fails instead of reporting "unchanged".
                 was_promoted = record is not None and record.state.desired_commit == version.desired_commit
-                if not was_promoted or version is self.states.current:
+                if not was_promoted or version is self.source_versions.current:
                     yield version
 
     def _recent(self) -> Iterator[SettledVersion]:
         """Yield the versions back to the one that was last promoted."""
         last_promotion = self.last_promotion
-        for version in islice(self.states, SEARCHED_VERSIONS):
+        for version in islice(self.source_versions, SEARCHED_VERSIONS):
             yield version
             if last_promotion is not None and last_promotion.state.desired_commit == version.desired_commit:
                 return
-
-
-def is_applied(record: PromotionRecord, target: StateSnapshot, environment: Environment) -> bool:
-    """Return whether a reconcile of the target has used a record, and no hotfix has replaced its source commit."""
-    deployment = target.environment_record
-    if deployment is None or record.sequence > (deployment.applied_promotion_sequence or 0):
-        return False
-    # Only the path in the target's `source` supplies its commit, so a hotfix cannot replace the record of another path.
-    return record.path != environment.source.promotion_path or record.source_commit == deployment.source_commit
 
 
 def _settled_before(version: SettledVersion, other: SettledVersion) -> bool:

@@ -107,7 +107,7 @@ class Stages:
         """Yield the records of a path's promotions, newest first."""
         return (promotion.record for promotion in self._past_promotions(path))
 
-    def records(self, path: PromotionPath) -> Iterator[PromotionRecord]:
+    def records_to_restore(self, path: PromotionPath) -> Iterator[PromotionRecord]:
         """Yield `history` in the order in which a rollback searches it for a commit.
 
         Suppose that v1 and v2 promoted the same commit. The target deployed v1, but v3 replaced v2 before any

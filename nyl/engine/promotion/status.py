@@ -21,9 +21,9 @@ from nyl.engine.model.results import EnvironmentReport, PendingPromotion, Promot
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.environment_lookup import declared_environment
 from nyl.engine.prepare.states import States
-from nyl.engine.promotion.decision import read_states
+from nyl.engine.promotion.decision import is_applied, read_versions
 from nyl.engine.promotion.refusals import rejection_notice
-from nyl.engine.promotion.search import PromoteRequest, Search, is_applied
+from nyl.engine.promotion.search import PromoteRequest, Search
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledVersion, unsettled_reason
 from nyl.engine.promotion.values import lacking_values
@@ -90,7 +90,7 @@ def _advise_reconcile(
 def _search(states: States, path: PromotionPath, target: StateSnapshot) -> Search:
     """Return the search for a version that `nyl promote` would perform without options."""
     workspace = states.workspace
-    stages = Stages(workspace, partial(read_states, states))
+    stages = Stages(workspace, partial(read_versions, states))
     declared_paths = workspace.worktree.promotion_paths
     versions = stages.log(declared_environment(workspace, path.from_environment).name).states
     request = PromoteRequest(path.name)
@@ -131,7 +131,7 @@ def _with_pending(
 
     With `prepare`, a version is not ready if it lacks a value that the target reads.
     """
-    source_versions = search.states
+    source_versions = search.source_versions
     if source_versions.current is None:
         status = replace(status, detail=unsettled_reason(source_versions))
     newest = search.newest_candidate

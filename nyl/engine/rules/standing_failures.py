@@ -32,6 +32,11 @@ class CommitResult(Struct, frozen=True):
         """Whether the result is `fail`."""
         return self.attestation.result is AttestationResult.FAIL
 
+    @property
+    def is_on_run_ref(self) -> bool:
+        """Whether the result is only in a run's checkpoint, and not yet in the history."""
+        return self.position < 0
+
     def is_newer_than(self, other: "CommitResult") -> bool:
         """Return whether this result was recorded after another."""
         return self.position < other.position

@@ -16,7 +16,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.engine.prepare.publications import open_carry_files, worktree_session
-from nyl.engine.prepare.validation import tree_problems
+from nyl.engine.prepare.validation import kubernetes_errors
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.trees.conversion_warnings import application_warnings, project_warnings
 from nyl.kubernetes.adoption.conversion import convert
@@ -56,7 +56,7 @@ def discover_applications(workspace: Workspace, request: ApplicationsRequest) ->
         documents = _documents(workspace, session, request)
         if not documents:
             return DiscoveredApplications()
-        existing_problems = tree_problems(session.project, workspace.repository, session.tree)
+        existing_problems = kubernetes_errors(session.project, workspace.repository, session.tree)
         # `convert` calls this to check that its files would not break the project.
         first_new_error = partial(_first_new_error, workspace, session, existing_problems)
         conversion = convert(session, documents, _committed_text(workspace), request.target, first_new_error)
@@ -106,7 +106,7 @@ def _first_new_error(
     try:
         for path in files:
             check_creatable(workspace.root, path)
-        problems = tree_problems(workspace.project_of(tree), workspace.repository, tree)
+        problems = kubernetes_errors(workspace.project_of(tree), workspace.repository, tree)
     except NylError as error:
         return error.diagnostic
     return next((each for each in problems if each.severity is Severity.ERROR and each not in existing), None)

@@ -118,7 +118,11 @@ def test_the_records_that_the_target_deployed_come_first():
     for commit in ("v2", "v3"):
         pipeline.dev.deploy(commit)
         pipeline.promote()
-    assert [each.source_commit for each in pipeline.stages.records(pipeline.paths["to-staging"])] == ["v3", "v1", "v2"]
+    assert [each.source_commit for each in pipeline.stages.records_to_restore(pipeline.paths["to-staging"])] == [
+        "v3",
+        "v1",
+        "v2",
+    ]
 
 
 def is_undone(stages, history):

@@ -42,7 +42,7 @@ class WholeLogStages(GraphStages):
         records = {record.sequence: record for record in found}
         return records_of(path, records.values(), self.workspace.worktree.promotion_paths)
 
-    def records(self, path):
+    def records_to_restore(self, path):
         unused = {each.record.sequence for each in self.log(path.to_environment).promotions() if each.is_unused}
         return sorted(self.history(path), key=lambda record: record.sequence in unused)
 
@@ -160,8 +160,8 @@ class Team:
     def findings(self, stages, path, options):
         self.use(stages)
         search = self.pipeline.search(path, **options)
-        states = list(search.states)[:3]
-        records = list(search.stages.history(search.path))[:2]
+        states = list(search.source_versions)[:3]
+        records = list(search.histories.history(search.path))[:2]
         return (
             search.restored,
             [{_without_commit(each, state) for each in search.rejections(state)} for state in states],

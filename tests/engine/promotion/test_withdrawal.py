@@ -4,6 +4,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from nyl.core.diagnostics import Location
+from nyl.engine.promotion.decision import _only_withdraws
 from nyl.engine.promotion.search import Search
 from nyl.project.resources import EvidenceLevel, PromotionPath
 from tests.engine.builders import NOW
@@ -31,7 +32,7 @@ def withdraws(*, applied=2, deployed="b", restores="b", runs=(), pauses=False) -
         workspace=SimpleNamespace(worktree=SimpleNamespace(environments={"prod": prod})),
         history=lambda _path: records,
     )
-    return Search(PATH, None, None, {"path": records[0]}, NOW, ["path"], stages).withdraws(record(0, restores))
+    return _only_withdraws(Search(PATH, None, None, {"path": records[0]}, NOW, ["path"], stages), record(0, restores))
 
 
 @table(
