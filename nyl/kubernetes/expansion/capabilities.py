@@ -8,6 +8,9 @@ import json
 import re
 from collections.abc import Collection, Sequence
 
+from nyl.kubernetes.expansion.chart_archives import ChartContent, packed_subchart
+from nyl.kubernetes.expansion.template_rewriting import ACTION_CODE, REWRITABLE_PATH, unpack_subchart
+
 _MARKER = "nyl-undeclared-api"
 _REPORTED = re.compile(rf"{_MARKER}\[([\w./-]+)\]")
 _STRING = r"""(?:"(?>(?:[^"\\]|\\.)*)"|`[^`]*+`)"""
@@ -25,6 +28,22 @@ _RECORDED = "v1/Pod"
 def is_recorded(api_versions: Collection[str]) -> bool:
     """Return whether the list is complete, so that the cluster lacks every other API."""
     return _RECORDED in api_versions
+
+
+def probe_chart(content: ChartContent, exempt: Sequence[str]) -> ChartContent:
+    """Rewrite a chart's and its subcharts' checks to fail unless the API is `exempt`. If none, return `content`."""
+    files = dict(content.files)
+    for path, data in content.files.items():
+        if not REWRITABLE_PATH.fullmatch(path):
+            continue
+        if (subchart := unpack_subchart(path, data)) is not None:
+            probed = probe_chart(subchart, exempt)
+            files[path] = data if probed is subchart else packed_subchart(probed)
+        elif b"APIVersions" in data and not path.endswith("NOTES.txt"):
+            text = data.decode(errors="surrogateescape")
+            text = ACTION_CODE.sub(lambda match: probe_action(match[0], exempt) if match["code"] else match[0], text)
+            files[path] = text.encode(errors="surrogateescape")
+    return content if files == content.files else ChartContent(files)
 
 
 def probe_action(action: str, exempt: Sequence[str]) -> str:

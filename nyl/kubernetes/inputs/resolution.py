@@ -14,12 +14,11 @@ published. It is unrelated to nyl's state. With `carryFileFromWorktree`, the bin
 file" too. nyl copies that to the branch as the state file, which is then called "carried".
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from typing import Any
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.structs import replace
@@ -27,12 +26,7 @@ from nyl.kubernetes.inputs.bindings import Binding, BindingContext, BindingParse
 from nyl.kubernetes.inputs.checks import check_bindings, invalid_input_error, missing_input_error, unit_binding_error
 from nyl.kubernetes.inputs.reading import Bound, InputSource, SourceReader
 from nyl.kubernetes.inputs.sources import (
-    CarryFiles,
-    GitLock,
     InputSources,
-    PublishedCommit,
-    SourceFile,
-    check_path,
     input_digest,
     input_key,
     read_state,
@@ -40,10 +34,6 @@ from nyl.kubernetes.inputs.sources import (
 )
 from nyl.kubernetes.model.resources import InputDeclaration, ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.model.tree import CarriedFile
-from nyl.kubernetes.sources.download_readers import Direct
-from nyl.kubernetes.sources.downloads import DownloadReader, GitFiles
-from nyl.project.files.paths import local_file, regular_file
-from nyl.project.files.trees import WholeTree
 
 
 class EffectiveInput(Struct, frozen=True):
@@ -79,43 +69,6 @@ class ResolvedInputs(Struct, frozen=True):
         """Return the `inputs` template variable, or None if the Release declares no inputs."""
         inputs = self.effective.get(address)
         return None if inputs is None else {name: effective.value for name, effective in inputs.items()}
-
-
-class ProjectSources(Struct, frozen=True, dict=True):
-    """Reads the files that a target's bindings name. `tree` has the project's files, committed or not."""
-
-    tree: WholeTree
-    git_files: GitFiles
-    carry_files: CarryFiles
-    open_state: Callable[[], PublishedCommit]
-    artifacts: DownloadReader = field(default_factory=Direct)
-    """Provides `fromGit` files from their vendored copies or fetches them, depending on the vendor policy."""
-    vendor_folder: str | None = None
-    """The directory of vendored files, relative to the repository root."""
-
-    @cached_property
-    def state(self) -> PublishedCommit:
-        """The target's publication branch, loaded on first use."""
-        return self.open_state()
-
-    def file(self, path: str) -> SourceFile:
-        """Read a `fromFile` source. Raises NYL-PATH-REFUSED, NYL-SOURCE-INPUT and NYL-FILE-INACCESSIBLE."""
-        resolved = local_file(self.tree, self.tree.project_folder, path, self.vendor_folder)
-        check_path(resolved)
-        return SourceFile(resolved, self.tree.read_many([resolved])[resolved])
-
-    def git(self, lock: GitLock) -> bytes:
-        """Read a `fromGit` source. Raises NYL-SOURCE-MISSING, NYL-SOURCE-INPUT and NYL-REMOTE-UNAVAILABLE."""
-        return self.artifacts.read(lock.key, lambda: self._fetch(lock))
-
-    def carry(self, path: str) -> bytes | None:
-        """Read a carry file. Raises NYL-PATH-REFUSED, NYL-STATE-PATH, NYL-FILE-INACCESSIBLE."""
-        return self.carry_files.read(path)
-
-    def _fetch(self, lock: GitLock) -> bytes:
-        tree = self.git_files.tree(lock.repository.url, lock.commit, lock.owner)
-        resolved = regular_file(tree, "", lock.path)
-        return tree.read_many([resolved])[resolved]
 
 
 def resolve_inputs(

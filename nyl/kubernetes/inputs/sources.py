@@ -18,19 +18,23 @@ a digest of each source and value, under its path or a key such as `@carried/sta
 import os
 import shlex
 import stat
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Protocol
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from nyl.core.canonical import digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.git.repository import Repository
 from nyl.kubernetes.model.resources import DeploymentTarget, ReleaseAddress
-from nyl.project.files.paths import ancestor_directories, local_path
+from nyl.kubernetes.sources.download_readers import Direct
+from nyl.kubernetes.sources.downloads import DownloadReader, GitFiles
+from nyl.project.files.paths import ancestor_directories, local_file, local_path, regular_file
+from nyl.project.files.trees import WholeTree
 from nyl.project.resources import RepositoryLocation
 
 RESERVED = "@"
@@ -179,6 +183,43 @@ class CarryFiles:
             fix = f"run `git rm --cached -- {shlex.quote(resolved)}` and add the file to .gitignore"
             raise NylError(Code.STATE_PATH, message, fix)
         return _read_regular_file(self._root / resolved, path)
+
+
+class ProjectSources(Struct, frozen=True, dict=True):
+    """Implements `InputSources`. `tree` has the project's files, committed or not."""
+
+    tree: WholeTree
+    git_files: GitFiles
+    carry_files: CarryFiles
+    open_state: Callable[[], PublishedCommit]
+    artifacts: DownloadReader = field(default_factory=Direct)
+    """Provides `fromGit` files from their vendored copies or fetches them, depending on the vendor policy."""
+    vendor_folder: str | None = None
+    """The directory of vendored files, relative to the repository root."""
+
+    @cached_property
+    def state(self) -> PublishedCommit:
+        """The target's publication branch, loaded on first use."""
+        return self.open_state()
+
+    def file(self, path: str) -> SourceFile:
+        """Read a `fromFile` source. Raises NYL-PATH-REFUSED, NYL-SOURCE-INPUT and NYL-FILE-INACCESSIBLE."""
+        resolved = local_file(self.tree, self.tree.project_folder, path, self.vendor_folder)
+        check_path(resolved)
+        return SourceFile(resolved, self.tree.read_many([resolved])[resolved])
+
+    def git(self, lock: GitLock) -> bytes:
+        """Read a `fromGit` source. Raises NYL-SOURCE-MISSING, NYL-SOURCE-INPUT and NYL-REMOTE-UNAVAILABLE."""
+        return self.artifacts.read(lock.key, lambda: self._fetch(lock))
+
+    def carry(self, path: str) -> bytes | None:
+        """Read a carry file. Raises NYL-PATH-REFUSED, NYL-STATE-PATH, NYL-FILE-INACCESSIBLE."""
+        return self.carry_files.read(path)
+
+    def _fetch(self, lock: GitLock) -> bytes:
+        tree = self.git_files.tree(lock.repository.url, lock.commit, lock.owner)
+        resolved = regular_file(tree, "", lock.path)
+        return tree.read_many([resolved])[resolved]
 
 
 def carry_paths(target: DeploymentTarget, project_folder: str) -> frozenset[str]:

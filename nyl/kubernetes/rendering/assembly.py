@@ -14,7 +14,7 @@ the Releases' files are read later and on demand, through `CompiledContents`.
 
 import hashlib
 import os
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
@@ -37,6 +37,7 @@ from nyl.kubernetes.model.manifests import Manifest, digest_of
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree, path_collisions
 from nyl.kubernetes.rendering.catalog_objects import catalog_objects
+from nyl.kubernetes.rendering.file_contents import CompiledContents, ReleaseBytes
 from nyl.kubernetes.rendering.release_conflicts import check_folders, check_includes, check_objects
 from nyl.kubernetes.rendering.selection import TargetReleases
 from nyl.kubernetes.rendering.tree_warnings import (
@@ -47,14 +48,6 @@ from nyl.kubernetes.rendering.tree_warnings import (
 )
 from nyl.kubernetes.sources.downloads import LINK
 from nyl.kubernetes.sources.filtered_files import unfiltered_warnings
-
-
-class ReleaseBytes(Struct, frozen=True):
-    """A Release's directory and a reader for its concatenated file contents."""
-
-    folder: str
-    release: RenderedRelease
-    read: Callable[[], bytes]
 
 
 class _File(Struct, frozen=True):
@@ -193,46 +186,6 @@ class TreeAssembly(Struct, frozen=True):
         release_warnings = (warning for release in self.releases.values() for warning in release.warnings)
         kind_warnings = unknown_kinds(self.releases.values())
         return tuple(dict.fromkeys((*self.plan.warnings, *self.inputs.warnings, *release_warnings, *kind_warnings)))
-
-
-class CompiledContents:
-    """Reads the files of a rendered tree."""
-
-    def __init__(self, others: Mapping[str, bytes], releases: Collection[ReleaseBytes]) -> None:
-        """`others` has the contents of the files that no Release renders, by path."""
-        self._others = others
-        self._releases = {release.folder: release for release in releases}
-
-    def read_many(self, paths: Collection[str]) -> Mapping[str, bytes]:
-        """Return file contents. Raises KeyError for a path that is not in the tree."""
-        contents: dict[str, bytes] = {}
-        paths_by_folder: dict[str, list[str]] = {}
-        for path in paths:
-            if path in self._others:
-                contents[path] = self._others[path]
-            else:
-                paths_by_folder.setdefault(self._folder_of(path), []).append(path)
-        for folder, release_paths in paths_by_folder.items():
-            contents.update(self._read_release(self._releases[folder], release_paths))
-        return contents
-
-    def _folder_of(self, path: str) -> str:
-        folder = path
-        while folder := folder.rpartition("/")[0]:
-            if folder in self._releases:
-                return folder
-        raise KeyError(path)
-
-    @staticmethod
-    def _read_release(source: ReleaseBytes, paths: Collection[str]) -> dict[str, bytes]:
-        """Cut the files at `paths` out of the Release's concatenated contents."""
-        data = source.read()
-        offset = 0
-        ranges = {}
-        for path, size in zip(source.release.files, source.release.sizes, strict=True):
-            ranges[f"{source.folder}/{path}"] = slice(offset, offset + size)
-            offset += size
-        return {path: data[ranges[path]] for path in paths}
 
 
 def check_sources(sources: Iterable[str], problems: Problems) -> None:

@@ -22,7 +22,8 @@ from nyl.kubernetes.model.layout import RenderedRelease
 from nyl.kubernetes.model.manifests import KindName, KindScope, digest_of
 from nyl.kubernetes.model.resources import DeploymentTarget, ReleaseAddress
 from nyl.kubernetes.model.tree import RenderedTree
-from nyl.kubernetes.rendering.assembly import ReleaseBytes, TreeAssembly
+from nyl.kubernetes.rendering.assembly import TreeAssembly
+from nyl.kubernetes.rendering.file_contents import ReleaseBytes
 from nyl.kubernetes.rendering.jobs import ReleaseJob
 from nyl.kubernetes.rendering.release_cache import ReleaseCache
 from nyl.kubernetes.rendering.reuse import PublishedReleases, Reuse, release_record

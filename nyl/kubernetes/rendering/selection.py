@@ -37,8 +37,8 @@ from nyl.kubernetes.declared.spec_rendering import GroupSpecCache
 from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target, overlaps_of
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.inputs.bindings import BindingContext
-from nyl.kubernetes.inputs.resolution import ProjectSources, ResolvedInputs, resolve_inputs
-from nyl.kubernetes.inputs.sources import InputSources, PublishedCommit, UnitValues
+from nyl.kubernetes.inputs.resolution import ResolvedInputs, resolve_inputs
+from nyl.kubernetes.inputs.sources import InputSources, ProjectSources, PublishedCommit, UnitValues
 from nyl.kubernetes.model.layout import release_folder
 from nyl.kubernetes.model.manifests import digest_of
 from nyl.kubernetes.model.resources import ApplicationGroup, DeploymentTarget, ReleaseAddress, ReleaseDocument

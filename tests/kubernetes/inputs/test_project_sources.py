@@ -11,8 +11,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.objects import ObjectReader
 from nyl.git.worktree.status import worktree_changes
-from nyl.kubernetes.inputs.resolution import ProjectSources
-from nyl.kubernetes.inputs.sources import CarryFiles, GitLock, SourceFile
+from nyl.kubernetes.inputs.sources import CarryFiles, GitLock, ProjectSources, SourceFile
 from nyl.kubernetes.sources.download_readers import Direct, Vendored
 from nyl.kubernetes.sources.downloads import DownloadReader, GitFiles
 from nyl.kubernetes.sources.vendor import Snapshot
