@@ -28,7 +28,7 @@ from nyl.kubernetes.expansion.chart_references import chart_reference
 from nyl.kubernetes.expansion.local_charts import pinned_commit
 from nyl.kubernetes.model.resources import Cluster, ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.model.yaml_reading import read_manifests
-from nyl.kubernetes.rendering.jobs import BundleSource, BundleTemplates, FreshRelease, ReleaseJob
+from nyl.kubernetes.rendering.jobs import BundleSource, FreshRelease, ReleaseJob, TargetTemplates
 from nyl.kubernetes.rendering.release import render_releases
 from nyl.kubernetes.rendering.remote_releases import expansion_project
 from nyl.project.files.trees import WholeTree
@@ -129,7 +129,7 @@ class TrialRendering(Struct, frozen=True, dict=True):
             address=ReleaseAddress("", release.name),
             source=BundleSource(tree, release),
             project=expansion_project(tree, self.session.project.config),
-            templates=BundleTemplates({"values": {}}).with_inputs(None),
+            templates=TargetTemplates({"values": {}}).with_inputs(None),
             destination=release.namespace,
             kube_version=cluster.kube_version if cluster else None,
             api_versions=cluster.api_versions if cluster else (),

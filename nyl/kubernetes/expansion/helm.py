@@ -77,7 +77,7 @@ class Program:
 
     @property
     def identity(self) -> str:
-        """The program's version. See `program_identity`."""
+        """A string for cache keys that changes with the program's version. See `program_identity`."""
         return program_identity(self._environ, self.name, self._known_versions, self._cancellation)
 
     def offline(self, arguments: Sequence[str], directory: Path | None = None) -> ProgramOutput:
@@ -174,7 +174,7 @@ def _query_version(environ: Mapping[str, str], name: str, cancellation: Cancella
         return ""
     with suppress(NylError, OSError), tempfile.TemporaryDirectory(prefix="nyl-version-") as scratch:
         program = Helm({**environ, "PATH": path}, Path(scratch), cancellation)
-        program.name = name  # `name` selects the executable, so this instance can also run `kustomize version`.
+        program.name = name  # Only the executable differs for Kustomize. The errors, worded for Helm, are suppressed.
         output = program.offline(["version"])
         version = output.stdout.decode(errors="replace")
         if not output.failure and version_number(version):

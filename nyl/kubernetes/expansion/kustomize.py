@@ -45,6 +45,7 @@ from nyl.kubernetes.sources.downloads import KUSTOMIZATION, MANIFEST, DownloadRe
 from nyl.project.files.paths import local_path
 from nyl.project.files.trees import WholeTree
 
+_CACHE_FORMAT = 1
 _REMOTE_FILE = re.compile(r"https://[^?]+\.(ya?ml|json)(\?.*)?")
 _HOST_AND_PATH = re.compile(r"([a-z]+://[^/]*/|[^:]*:|)(.*)", re.DOTALL)
 """Splits a Git URL after its host: `https://example.com/` or `git@example.com:`, and the path."""
@@ -78,15 +79,16 @@ class Kustomize(Program):
         known_versions: dict[str, str] | None = None,
     ) -> None:
         super().__init__(environ, scratch, cancellation, known_versions)
-        self._outputs = CacheTable[bytes](cache, "kustomize-output", 1, bytes)
+        self._outputs = CacheTable[bytes](cache, "kustomize-output", _CACHE_FORMAT, bytes)
 
     def build(self, files: Mapping[str, bytes], directory: str, charts: KustomizeCharts | None = None) -> bytes:
         """Return the YAML that `kustomize build` prints for one directory of `files`.
 
-        nyl runs Helm itself, to pin and cache the charts. Kustomize stops at each Helm call, and `charts.build`
-        reruns it with the result. Raises ValueError with the reason if the build fails, and NylError if a chart fails.
+        nyl runs Helm itself, to pin and cache the charts. So Kustomize gets a stub for Helm, which records the request
+        and fails. `charts.build` then renders the chart, and reruns Kustomize with a stub that prints the result.
+        Raises ValueError with the reason if the build fails, and NylError if a chart fails.
         """
-        content = ChartContent(files)
+        content = ChartContent(files)  # It hashes and writes any set of files, not only a chart.
         key = digest_of([self.identity, content.digest, directory])
         if (cached := self._outputs.get(key)) is not None:
             return zlib.decompress(cached)
@@ -108,7 +110,7 @@ class Kustomize(Program):
             raise ValueError(result.failure.replace(f"{root}/", "").removeprefix("Error: "))
         has_rendered_charts = charts is not None and bool(charts.renders)
         if not has_rendered_charts:  # `key` covers neither the downloaded charts nor Helm's version.
-            self._outputs.put(key, zlib.compress(result.stdout, 1))
+            self._outputs.put(key, zlib.compress(result.stdout, level=1))
         return result.stdout
 
 
@@ -120,6 +122,7 @@ class KustomizeInput:
     """Keeps downloads, in the cache or vendored in the repository."""
     git: GitFiles
     downloads: Downloads
+    """Fetches a file over HTTPS if `store` lacks it."""
     files: dict[str, bytes] = field(default_factory=dict)
     """The project's files are under `repository/`, and those of each remote repository under `remote-<hash>/`."""
     sources: dict[str, str] = field(default_factory=dict)
@@ -148,7 +151,7 @@ class KustomizeInput:
     def _add_repository(self, url: str) -> str:
         """Download the kustomization at a Git URL unless it was already added, and return its directory in `files`."""
         reference = git_reference(url)
-        repository_url, directory = reference.base, reference.name
+        repository_url, directory = reference.base, reference.name  # A Git URL has the same parts as a chart in Git.
         key = f"{KUSTOMIZATION}{reference}"
         title = f"the kustomization {reference}"
         root = _local_name(key)

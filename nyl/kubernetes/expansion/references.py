@@ -8,7 +8,7 @@
     RemoteManifest    RemoteUse       downloads the file at `spec.url`
 
 A Component is any document with `apiVersion: components.k8s.nyl/v1`, or whose `apiVersion` and `kind` have an alias in
-nyl.toml. `expander.py` carries out the requests in an `ExpansionContext`, and returns an `ExpandedRelease`.
+nyl.toml. The types at the end of this file are the settings and the result of carrying out the requests.
 """
 
 from collections.abc import Mapping, Sequence
@@ -33,49 +33,6 @@ _COMPONENT_API = "components.k8s.nyl/v1"
 _OWN_GROUPS = {api.partition("/")[0]: api for api in (_NYL_API, _COMPONENT_API)}
 """nyl's API groups, each with its supported `apiVersion`. No document of these groups can be sent to a cluster."""
 _EXPANDABLE_KINDS = ("HelmChart", "Kustomize", "RemoteManifest")
-
-
-class ExpansionProject(Struct, frozen=True):
-    """The chart, component and alias settings of a Release's repository."""
-
-    files: WholeTree
-    folder: str
-    """The directory of nyl.toml, relative to the repository root."""
-    components_search_paths: tuple[str, ...] = ("components",)
-    helm_chart_search_paths: tuple[str, ...] = ("charts",)
-    aliases: Mapping[str, str] = {}
-    """The Component kind that each `<apiVersion>/<Kind>` represents."""
-
-
-class ExpansionContext(Struct, frozen=True):
-    """The settings passed to one Release's charts."""
-
-    project: ExpansionProject
-    namespace: str
-    """The default namespace for charts."""
-    kube_version: str | None = None
-    api_versions: tuple[str, ...] = ()
-    cluster: str | None = None
-    """The Cluster's name, or None without a target."""
-    only_inputs: bool = False
-    """If True, no objects are rendered. The result only lists the files and downloads that rendering would read."""
-
-
-class ExpandedRelease(Struct, frozen=True):
-    """A Release's expanded objects, and everything that was read to produce them."""
-
-    manifests: tuple[Manifest, ...]
-    sources: Mapping[str, str] = {}
-    """Every file of the project that was read: path in the repository -> hex SHA-256 of its bytes."""
-    folders: frozenset[str] = frozenset()
-    """Directories whose listing affects the result, including missing ones. Used for cache invalidation."""
-    artifacts: Mapping[str, str] = {}
-    """The hex SHA-256 of each download, by a key such as `@chart/<reference>`."""
-    warnings: tuple[Diagnostic, ...] = ()
-    links: Mapping[str, str] = {}
-    """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
-    tools: tuple[str, ...] = ()
-    """The programs whose versions affect the result."""
 
 
 class ChartUse(Struct, frozen=True):
@@ -214,3 +171,46 @@ def _check_schema(manifest: Manifest, value: Mapping[str, Any], schema: str, tit
 @cache
 def _validator(schema: str) -> Validator:
     return Validator(resource_schema(schema))
+
+
+class ExpansionProject(Struct, frozen=True):
+    """The chart, component and alias settings of a Release's repository."""
+
+    files: WholeTree
+    folder: str
+    """The directory of nyl.toml, relative to the repository root."""
+    components_search_paths: tuple[str, ...] = ("components",)
+    helm_chart_search_paths: tuple[str, ...] = ("charts",)
+    aliases: Mapping[str, str] = {}
+    """The Component kind that each `<apiVersion>/<Kind>` represents."""
+
+
+class ExpansionContext(Struct, frozen=True):
+    """The settings passed to one Release's charts."""
+
+    project: ExpansionProject
+    namespace: str
+    """The default namespace for charts."""
+    kube_version: str | None = None
+    api_versions: tuple[str, ...] = ()
+    cluster: str | None = None
+    """The Cluster's name, or None if the Release is rendered without a DeploymentTarget."""
+    only_inputs: bool = False
+    """If True, no objects are rendered. The result only lists the files and downloads that rendering would read."""
+
+
+class ExpandedRelease(Struct, frozen=True):
+    """A Release's expanded objects, and everything that was read to produce them."""
+
+    manifests: tuple[Manifest, ...]
+    sources: Mapping[str, str] = {}
+    """Every file of the project that was read: path in the repository -> hex SHA-256 of its bytes."""
+    folders: frozenset[str] = frozenset()
+    """Directories whose listing affects the result, including missing ones. Used for cache invalidation."""
+    artifacts: Mapping[str, str] = {}
+    """The hex SHA-256 of each download, by a key such as `@chart/<reference>`."""
+    warnings: tuple[Diagnostic, ...] = ()
+    links: Mapping[str, str] = {}
+    """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
+    tools: tuple[str, ...] = ()
+    """The programs whose versions affect the result."""

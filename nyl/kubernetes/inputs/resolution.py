@@ -9,9 +9,11 @@ A Release declares an input such as `replicas: {type: integer, default: 1}`. Its
 A target selects its Releases through ApplicationGroups ("groups"), so a Release's address is `<group>/<release>`.
 `resolve_inputs` resolves a whole target, which has no overrides. `resolve_release` resolves one Release.
 
-A `fromPublication` binding reads a "state file", such as `images.json`, from the branch to which the target is
-published. It is unrelated to nyl's state. With `carryFileFromWorktree`, the binding names an untracked local "carry
-file" too. nyl copies that to the branch as the state file, which is then called "carried".
+One source reads files from the target's branch. They are unrelated to nyl's state:
+
+    fromPublication:
+      path: images.json                         # a "state file" on the branch to which the target is published
+      carryFileFromWorktree: build/images.json  # optional: a build output that nyl publishes ("carries") as that file
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -53,17 +55,14 @@ class ResolvedInputs(Struct, frozen=True):
     effective: Mapping[ReleaseAddress, Mapping[str, EffectiveInput]]
     """Every Release that declares inputs -> every input that it declares."""
     provenance: Mapping[str, str]
-    """The hex digest of each source file and value, by path or by a key such as `@input/shop/web/replicas`.
-
-    These are published in the index that records how the manifests were rendered.
-    """
+    """The hex digest of each source file and value, by path or by a key such as `@input/shop/web/replicas`."""
     state_files: tuple[CarriedFile, ...] = ()
     """The carried state files, which are written together with the manifests."""
     warnings: tuple[Diagnostic, ...] = ()
     read_state: frozenset[str] = frozenset()
-    """The paths of state files that are read but not carried. Publishing keeps them, but stops managing them."""
+    """The paths of the state files that are only read. Publishing leaves them to the user, and never deletes them."""
     suspended_state: frozenset[str] = frozenset()
-    """The paths of state files that disabled groups carry. Publishing keeps them unchanged, and still manages them."""
+    """The paths of the state files that disabled groups carry. Publishing keeps them while their bindings exist."""
 
     def values(self, address: ReleaseAddress) -> dict[str, Any] | None:
         """Return the `inputs` template variable, or None if the Release declares no inputs."""
@@ -90,8 +89,9 @@ def resolve_inputs(
         for address, release in releases.items()
         if release.inputs
     }
-    suspended = suspended_state(context.target, disabled_groups)
-    return replace(resolution.result(effective), read_state=read_state(context.target), suspended_state=suspended)
+    read_only_paths = read_state(context.target)
+    suspended_paths = suspended_state(context.target, disabled_groups)
+    return replace(resolution.result(effective), read_state=read_only_paths, suspended_state=suspended_paths)
 
 
 def resolve_release(
@@ -119,7 +119,8 @@ class _Resolution:
 
     def __post_init__(self) -> None:
         self.parser = BindingParser(self.context)
-        self.problems = self.parser.problems  # `parser.fail` adds to these, and lists the input in `parser.failed`.
+        # All steps share the parser's errors. `parser.fail` adds one, and lists its input in `parser.failed`.
+        self.problems = self.parser.problems
         self.reader = SourceReader(self.context, self.sources)
 
     def check_and_read(self, bindings: Sequence[Binding]) -> dict[ReleaseAddress, dict[str, Bound]]:
@@ -128,15 +129,14 @@ class _Resolution:
             self.problems.add(problem)
         values: dict[ReleaseAddress, dict[str, Bound]] = {}
         for binding in bindings:
-            unit_error = unit_binding_error(self.context, binding)
-            if unit_error is not None:
+            if (unit_error := unit_binding_error(self.context, binding)) is not None:
                 self.parser.fail(binding.address, binding.input, [unit_error])
                 continue
             try:
                 values.setdefault(binding.address, {})[binding.input] = self.reader.read(binding)
             except NylError as error:
-                binding_errors = self.context.reported(binding.place, error)
-                self.parser.fail(binding.address, binding.input, binding_errors)
+                errors_at_binding = self.context.reported(binding.place, error)
+                self.parser.fail(binding.address, binding.input, errors_at_binding)
         return values
 
     def effective(
@@ -152,14 +152,14 @@ class _Resolution:
             if (address, name) in self.parser.failed:
                 continue  # The binding's error is already recorded.
             given = bound.get(name)
+            is_state_file_missing = given is not None and not given.is_bound
             if name in overrides:
                 inputs[name] = EffectiveInput(overrides[name], InputSource.OVERRIDE)
-            elif given is not None and given.is_bound:  # `is_bound` is False if a state file does not exist yet.
+            elif given is not None and not is_state_file_missing:
                 if given.is_known:  # An unresolved `fromUnit` binding has no value to check.
                     self._check_value(release, declaration, given)
                 inputs[name] = EffectiveInput(given.value, given.source, given.detail)
             elif declaration.has_default:
-                # The input has no binding, or its state file is missing.
                 detail = f"{given.detail} does not exist yet" if given is not None else ""
                 inputs[name] = EffectiveInput(declaration.default, InputSource.DEFAULT, detail)
             else:

@@ -99,9 +99,14 @@ class ObjectKey(Struct, frozen=True):
     name: str
 
     @property
+    def is_namespace(self) -> bool:
+        """Whether the object is a Namespace."""
+        return self.kind == "namespace"
+
+    @property
     def defined_namespace(self) -> str | None:
         """The object's name if it is a Namespace."""
-        return self.name.removesuffix(".yaml") if self.kind == "namespace" else None
+        return self.name.removesuffix(".yaml") if self.is_namespace else None
 
 
 def object_keys(paths: Mapping[_File, tuple[str, str]]) -> dict[_File, ObjectKey]:

@@ -67,7 +67,7 @@ class PublishedFolder:
         self.commit = commit
         """None if the branch does not exist or is unknown locally."""
         self.is_cached = is_cached
-        """Whether the commit comes from an earlier fetch. If so, `at` does not fetch other commits either."""
+        """Whether the commit may be behind the branch's head on the remote. If so, `at` fetches nothing."""
         self._reader = reader
 
     @cached_property
@@ -137,7 +137,7 @@ class PublishedFolder:
     def read_above(self, folder: str, name: str) -> bytes | None:
         """Read `folder/name` from the branch root instead of the prefix, or return None if it is missing."""
         path = f"{folder}/{name}" if folder else name
-        oid = self._reader.resolve(f"{self.commit}:{path}", "") if self.commit else None
+        oid = self._reader.resolve(f"{self.commit}:{path}", peel="") if self.commit else None
         return self._reader.read(oid) if oid else None
 
     def _full(self, path: str) -> str:
@@ -151,10 +151,10 @@ class PublishedFolder:
         if not prefix:
             return reader.tree(self.commit)
         for folder in (*ancestor_directories(prefix), prefix):
-            oid = reader.resolve(f"{self.commit}:{folder}", "")
+            oid = reader.resolve(f"{self.commit}:{folder}", peel="")
             if oid is None:
                 return _NO_FILES
-            if reader.resolve(oid, "^{tree}") is None:
+            if reader.resolve(oid, peel="^{tree}") is None:
                 raise self._not_a_directory(folder)
         return reader.tree(self.commit, prefix)
 

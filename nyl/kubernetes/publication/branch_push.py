@@ -94,10 +94,10 @@ def _push(refs: RefStore, update: RefUpdate, go_on: Callable[[], bool]) -> PushR
         if attempt > 1 and not go_on():  # The run may have been cancelled during the pause.
             break
         result = refs.push([update], go_on)
-        # `refs.push` has its own retries, counted in `tries`. If it needed one, an unanswered first try may have
-        # succeeded. The caller checks that, so stop here.
+        # After an unanswered try, `refs.push` tries again, although the first may have succeeded. The caller checks.
         is_clearly_rejected = result.statuses[update.ref] is RefStatus.REFUSED and result.tries == 1
-        if not is_clearly_rejected or explain_push_failure(result):
+        is_unexplained_rejection = is_clearly_rejected and not explain_push_failure(result)
+        if not is_unexplained_rejection:
             break
     return result
 

@@ -5,7 +5,7 @@ A *tree* is the directory of manifests and Applications that nyl publishes for a
 
 | The Namespace `shop` | Result |
 | --- | --- |
-| Moves to another Application of the tree | Left to the warning about moved objects |
+| Moves to `api`, but `web` may still prune it | Nothing here, because `removals.py` warns about such moves |
 | Is deleted automatically | An error from `namespace_errors` |
 | Is deleted after a manual sync or a confirmation | A warning from `namespace_warnings` |
 """
@@ -31,8 +31,8 @@ class UsedNamespace(Struct, frozen=True):
     """A Namespace that Argo CD may delete although it still contains deployed objects."""
 
     error: NylError
-    is_moved: bool
-    """Whether another Application of the tree takes it over."""
+    is_reported_as_move: bool
+    """Whether it moves to another Application, and only this tree uses it. The warning about moves then suffices."""
     is_automatic: bool
     """Whether Argo CD deletes it without a manual sync or a confirmation."""
 
@@ -47,17 +47,14 @@ def namespace_errors(
 ) -> Iterator[NylError]:
     """Yield the errors. With `is_confirmed`, as in a teardown, a deletion that waits for a person is an error too."""
     removes_application = not old.application_files <= new.application_files
-    if not removes_application and not _removes_namespace_file(old, new):
+    removes_namespace = any(_NAMESPACE_DIRECTORY in path and path not in new.paths for path in old.paths)
+    if not removes_application and not removes_namespace:
         return
     for application in old.children:
         for namespace in used_namespaces(old, new, application, others):
             is_deleted = namespace.is_automatic or is_confirmed
-            if is_deleted and not namespace.is_moved:
+            if is_deleted and not namespace.is_reported_as_move:
                 yield namespace.error
-
-
-def _removes_namespace_file(old: TreeFiles, new: TreeFiles) -> bool:
-    return any(_NAMESPACE_DIRECTORY in path and path not in new.paths for path in old.paths)
 
 
 def used_namespaces(
@@ -66,13 +63,14 @@ def used_namespaces(
     """Yield the Namespaces that leave an Application, and that Argo CD may delete while they are still in use."""
     successor = new.applications.get(application.file)  # the same Application in `new`, unless it is removed
     new_objects = new.contents[successor] if successor else {}
-    names_by_path = {}  # An object's name is its path in the Application's directory: `namespace/shop.yaml`.
-    for name, path in old.contents[application].items():
-        is_namespace = f"/{name}".startswith(_NAMESPACE_DIRECTORY)
-        if is_namespace and name not in new_objects:
-            names_by_path[path] = name
-    for path, namespace in old.manifests(names_by_path).items():
-        if not is_lost(namespace, application, successor):
+    leaving = {}  # such as `platform/web/namespace/shop.yaml` -> `namespace/shop.yaml`
+    for relative_path, path in old.contents[application].items():
+        is_namespace = f"/{relative_path}".startswith(_NAMESPACE_DIRECTORY)
+        if is_namespace and relative_path not in new_objects:
+            leaving[path] = relative_path
+    for path, namespace in old.manifests(leaving).items():
+        may_be_deleted = is_lost(namespace, application, successor)  # False with a protection such as `Prune=false`
+        if not may_be_deleted:
             continue
         users_in_other_targets = others(namespace.identity.name)
         users = [*map(str, new.users(namespace.identity.name)), *users_in_other_targets]
@@ -85,19 +83,17 @@ def used_namespaces(
             "restore the Namespace and publish it with the group's `spec.namespace.policy: Retain`, or with "
             f"`{SYNC_OPTIONS}: Prune=false,Delete=false` if a Release defines it; remove it after the next sync",
         )
-        if successor:
+        if successor:  # The Application stays, so its next sync prunes the Namespace.
             prunes_automatically = "prune" in (successor.automated or ())
             is_automatic = prunes_automatically and successor.option(namespace, "Prune") != "confirm"
-        else:
+        else:  # The Namespace is deleted with the Application.
             is_automatic = not old.needing_confirmation(application)
-        # The warning about moves covers only this tree, so a Namespace that another target uses is never "moved".
-        name = names_by_path[path]
-        is_moved = not users_in_other_targets and any(name in names for names in new.contents.values())
-        yield UsedNamespace(error, is_moved, is_automatic)
+        is_moved = any(leaving[path] in relative_paths for relative_paths in new.contents.values())
+        yield UsedNamespace(error, is_moved and not users_in_other_targets, is_automatic)
 
 
 def namespace_warnings(namespaces: Iterable[UsedNamespace]) -> Iterator[Diagnostic]:
     """Yield a warning for each Namespace whose deletion waits for a person."""
     for namespace in namespaces:
-        if not namespace.is_moved and not namespace.is_automatic:
+        if not namespace.is_reported_as_move and not namespace.is_automatic:
             yield replace(namespace.error.diagnostic, severity=Severity.WARNING)

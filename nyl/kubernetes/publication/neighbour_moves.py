@@ -4,7 +4,7 @@ Suppose that a commit moves the Deployment `shop/web` from `prod` to `staging`. 
 *trees*, at different times, so Argo CD may delete the Deployment from `prod` after `staging` has taken it over.
 
 When `prod` publishes, `departure_warnings` reports that risk. When `staging` does, `keeps_object` tells the move from
-a conflict. It compares `neighbour.files`, the published tree, with `neighbour.declared`, the next one.
+a conflict. It compares `neighbour.files`, the published tree, with `neighbour.declared`, rendered from today's source.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -12,22 +12,23 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from nyl.core.diagnostics import Diagnostic
 from nyl.kubernetes.declared.cluster_routes import with_assumption
 from nyl.kubernetes.model.layout import ObjectKey
-from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_lost
+from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, TreeObject, is_lost
 from nyl.kubernetes.publication.neighbours import Neighbour
 from nyl.kubernetes.publication.removals import move_warnings
 
 
 def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neighbour]) -> Iterator[Diagnostic]:
-    """Warn about objects that move from this target to a neighbour, if Argo CD may delete them on the way."""
-    leaving = {key: found for key, found in old.objects.items() if key not in new.objects}
-    staying_namespaces = {key for key in new.objects if key.defined_namespace}
+    """Warn about objects that move from this target to a neighbour."""
+    leaving = {key: entry.application for key, entry in old.objects.items() if key not in new.objects}
+    staying_namespaces = {key for key in new.objects if key.is_namespace}
     for neighbour in (each for each in neighbours if each.shares_cluster):
         new_owners = {}
-        for key, found in leaving.items():
-            is_namespace = key.defined_namespace is not None
-            if not is_namespace and (owner := owner_in_neighbour(neighbour, key, found.application)):
+        for key, application in leaving.items():
+            # Targets may share a Namespace, so finding it in the neighbour is no sign of a move.
+            if not key.is_namespace and (owner := owner_in_neighbour(neighbour, key, application)):
                 new_owners[key] = neighbour.describe(owner)
         warnings = warn_about_moves(old, new_owners, new.applications, staying_namespaces)
+        # If nyl only assumes that the cluster is the same, each warning says so.
         yield from with_assumption(warnings, neighbour.cluster_assumption)
 
 
@@ -35,10 +36,9 @@ def keeps_application(neighbour: Neighbour, application: TreeApplication) -> boo
     """Predict whether the neighbour's next publication will still have one of its published Applications."""
     if neighbour.is_ahead:  # It was published from this source commit or a later one, so no removal is pending.
         return True
-    if neighbour.declared.selection is None:
-        # Its declarations cannot be read, so guess. Before a move, users set `applicationDeletionPolicy: Orphan`, which
-        # turns `cascades` off. Assume that such an Application is moving, and that any other stays. The catalog, which
-        # is the parent of all Applications, has `Orphan` by default, so it counts as staying.
+    if not neighbour.declared.is_readable:
+        # Guess. Before a move, users set `applicationDeletionPolicy: Orphan`, which turns `cascades` off, so only such
+        # an Application counts as moving. The catalog, the parent of all Applications, has `Orphan` by default.
         return application.cascades or application.is_catalog
     return str(application) in neighbour.declared.application_names
 
@@ -47,16 +47,19 @@ def keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     """Predict whether the neighbour's next publication will still have one of its published objects."""
     if neighbour.is_ahead or key in neighbour.declared.objects:
         return True
-    found = neighbour.files.objects[key]
-    application = found.application
-    remaining_application = application if keeps_application(neighbour, application) else None
-    has_declarations = neighbour.declared.selection is not None
-    if has_declarations and _unrendered_application(neighbour, application) is None:
+    published = neighbour.files.objects[key]
+    if neighbour.declared.is_readable and _unrendered_application(neighbour, published.application) is None:
         return False  # Its Release renders or is gone, so the object's absence from `declared` is certain.
     # The Release cannot be rendered, so guess. Users protect an object before they move it, such as with `Prune=false`.
-    # So assume that only an unprotected object stays. `is_lost` tests for that: Argo CD would delete it if it left.
-    manifest = neighbour.files.manifests([found.path]).get(found.path)
-    return manifest is not None and is_lost(manifest, application, remaining_application)
+    return _is_unprotected(neighbour, published)
+
+
+def _is_unprotected(neighbour: Neighbour, published: TreeObject) -> bool:
+    """Check whether Argo CD would delete the object if it left the neighbour's tree."""
+    application = published.application
+    successor = application if keeps_application(neighbour, application) else None
+    manifest = neighbour.files.manifests([published.path]).get(published.path)
+    return manifest is not None and is_lost(manifest, application, successor)
 
 
 def owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeApplication) -> str | None:
@@ -69,7 +72,7 @@ def owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeAp
     # The object may be in a Release that cannot be rendered. If such a Release has the name and namespace of
     # `application`, and the neighbour has not published it yet, assume that the object is moving there.
     likely_owner = _unrendered_application(neighbour, application)
-    is_published = any(str(child) == likely_owner for child in neighbour.files.children)
+    is_published = any(str(published) == likely_owner for published in neighbour.files.children)
     return None if is_published else likely_owner
 
 
@@ -91,19 +94,18 @@ def warn_about_moves(
     remaining_applications: Mapping[str, TreeApplication],
     staying_namespaces: Collection[ObjectKey],
 ) -> Iterator[Diagnostic]:
-    """Warn about objects that leave the tree `files`. `new_owners` describes the Application that each moves to.
+    """Warn about objects that move from the tree `files` to their `new_owners`, if Argo CD may delete them on the way.
 
-    The last two arguments are the Applications, by file, and the Namespaces that the tree still has after the move.
+    `remaining_applications` (by file) and `staying_namespaces` are those that the tree still has after the move.
     """
     owner_by_namespace = {key.namespace: owner for key, owner in new_owners.items()}
     moved: dict[TreeApplication, dict[str, str]] = {}
-    for key, found in files.objects.items():
+    for key, entry in files.objects.items():
         new_owner = new_owners.get(key)
-        # A Namespace that leaves the tree is reported together with the moving objects that it contains.
-        contains_moving_objects = key.defined_namespace in owner_by_namespace
-        if contains_moving_objects and key not in staying_namespaces:
+        # If the Namespace `shop` leaves the tree while `shop/web` moves, it is reported with that move.
+        if key.defined_namespace in owner_by_namespace and key not in staying_namespaces:
             new_owner = owner_by_namespace[key.defined_namespace or ""]
         if new_owner is not None:
-            moved.setdefault(found.application, {})[found.path] = new_owner
+            moved.setdefault(entry.application, {})[entry.path] = new_owner
     for application, owner_by_path in moved.items():
         yield from move_warnings(files, application, remaining_applications.get(application.file), owner_by_path)

@@ -65,6 +65,11 @@ class DeclaredTarget:
             return None
         return None if selection.missing_sources else selection
 
+    @property
+    def is_readable(self) -> bool:
+        """Whether the groups and Releases are known."""
+        return self.selection is not None
+
     @cached_property
     def applications(self) -> Mapping[ReleaseAddress, str]:
         """The `namespace/name` of each Release's Application."""

@@ -12,13 +12,12 @@ that `staging` is about to publish the Deployment `shop/web`. `checked_update` l
 `declared_conflicts` compares only the declarations, for `nyl validate`.
 
 Sometimes nyl only assumes that two Clusters are the same, because their kubeconfig contexts have the same name. Every
-message then explains this "assumption". If both targets already publish the same Application or object, they may well
-be in different clusters. New conflicts are then only warnings. Deletions remain errors, because they cannot be undone.
+message then explains this "assumption". If both targets already publish the same object, the assumption is
+doubtful, because in one cluster they would be overwriting each other. New conflicts are then only warnings.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
-from functools import partial
 from itertools import combinations, islice
 
 from msgspec import Struct
@@ -76,7 +75,7 @@ class CheckedUpdate(Struct, frozen=True):
     """A planned update, and all warnings about it."""
 
     update: TreeUpdate
-    """Its `losses` are the errors about neighbours, which `update.check()` raises."""
+    """`update.check()` raises the errors about neighbours, both conflicts and deletions, from its field `losses`."""
     warnings: Sequence[Diagnostic]
 
 
@@ -92,30 +91,25 @@ def checked_update(
         return CheckedUpdate(update, update_warnings(tree, published, update, declarations))
     old = TreeFiles.published(published)
     new = TreeFiles.rendered(tree)
-    changes_cluster = published.index is not None and was_for_another_cluster(
-        published.index, tree.cluster, declarations
-    )
-    # A target that moves to this cluster has not deployed anything here yet, so all its objects count as added.
-    is_new_in_cluster = changes_cluster or _changes_destination(old, new)
-    comparison = _Comparison(tree, NO_FILES if is_new_in_cluster else old, new, neighbours)
-    conflicts = list(comparison.diagnostics())
-    deployed_objects = comparison.old.objects.keys()
+    # A target that moves to this cluster has not deployed anything here yet, so all its objects count as added. It
+    # moves if it refers to another Cluster resource, or if the destination in its Applications changes.
+    index = published.index
+    has_other_cluster = index is not None and was_for_another_cluster(index, tree.cluster, declarations)
+    deployed = NO_FILES if has_other_cluster or _changes_destination(old, new) else old
+    conflicts = list(_Comparison(tree, deployed, new, neighbours).diagnostics())
 
-    # Removing a Namespace also deletes the neighbours' objects in it. `check_with_namespace_users` therefore gives both
-    # checks below one more argument, which lists the neighbours' Applications in a namespace.
-    namespace_problems = check_with_namespace_users(
-        partial(namespace_removal_errors, old, new), neighbours, deployed_objects
+    errors = namespace_removal_errors(old, new, neighbours, ignored=deployed.objects)
+    errors += [conflict for conflict in conflicts if conflict.severity is Severity.ERROR]
+    # The usual warnings about an update also consider the neighbours' objects in each Namespace that it removes.
+    warnings = check_with_namespace_users(
+        lambda users: update_warnings(tree, published, update, declarations, users), neighbours, deployed.objects
     )
-    errors = tuple(as_error(each) for each in (*namespace_problems, *conflicts) if each.severity is Severity.ERROR)
-
-    find_warnings = partial(update_warnings, tree, published, update, declarations)
-    warnings = check_with_namespace_users(find_warnings, neighbours, deployed_objects)
     warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
-    return CheckedUpdate(replace(update, losses=errors), warnings)
+    return CheckedUpdate(replace(update, losses=tuple(map(as_error, errors))), warnings)
 
 
 class _Comparison(Struct, frozen=True):
-    """Compares a target's update with its neighbours. `diagnostics` is the entry point."""
+    """Finds the Applications and objects that a neighbour has too, or takes over. `diagnostics` is the entry point."""
 
     tree: RenderedTree
     old: TreeFiles
@@ -125,7 +119,6 @@ class _Comparison(Struct, frozen=True):
     neighbours: Sequence[Neighbour]
 
     def diagnostics(self) -> Iterator[Diagnostic]:
-        """Yield the errors and warnings about Applications and objects that a neighbour has or takes over."""
         for neighbour in self.neighbours:
             if neighbour.read_error is not None:
                 yield _unread_warning(neighbour, neighbour.read_error)
@@ -147,7 +140,6 @@ class _Comparison(Struct, frozen=True):
         return with_assumption(conflicts, assumption)
 
     def _classify_conflict(self, neighbour: Neighbour, key: ObjectKey) -> _PublishedBy | None:
-        """Classify an object of the new tree, or return None if there is no conflict to report."""
         is_added = key not in self.old.objects
         if key not in neighbour.files.objects:
             return _PublishedBy.NEITHER if is_added and key in neighbour.declared.objects else None
@@ -172,12 +164,13 @@ class _Comparison(Struct, frozen=True):
                 new_owners[key] = f"{self.new.objects[key].application} of DeploymentTarget {self.tree.target.name}"
         if not new_owners:
             return
+        # The risk depends on the Applications and Namespaces that the neighbour will still have after the move.
         applications = neighbour.files.applications
         remaining = {file: each for file, each in applications.items() if keeps_application(neighbour, each)}
         staying_namespaces = {
             key
             for key, found in neighbour.files.objects.items()
-            if found.application.file in remaining and key.defined_namespace
+            if found.application.file in remaining and key.is_namespace
         }
         yield from warn_about_moves(neighbour.files, new_owners, remaining, staying_namespaces)
 
@@ -215,7 +208,6 @@ class _Comparison(Struct, frozen=True):
         )
 
     def _shared_objects(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
-        """Yield one diagnostic per Application and type of conflict, listing the objects that the neighbour has too."""
         conflicts: dict[tuple[TreeApplication, _PublishedBy], dict[ObjectKey, FileFacts]] = {}
         for key in self._exclusive_objects():
             if conflict := self._classify_conflict(neighbour, key):
@@ -283,7 +275,7 @@ def _first_as_warning(conflicts: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
 
 def _is_exclusive(key: ObjectKey, facts: FileFacts) -> bool:
     """Check whether only one target may deploy an object. Namespaces and hooks with `generateName` can be shared."""
-    return key.defined_namespace is None and facts.identity is not None and not facts.identity.is_generated
+    return not key.is_namespace and facts.identity is not None and not facts.identity.is_generated
 
 
 def _changes_destination(old: TreeFiles, new: TreeFiles) -> bool:

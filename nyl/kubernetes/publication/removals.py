@@ -36,7 +36,7 @@ from nyl.kubernetes.publication.applications import (
 from nyl.kubernetes.publication.namespaces import OtherUsers, namespace_warnings, no_other_users, used_namespaces
 
 _DATA_KIND_PREFIXES = ("Persistent", "Stateful", "Namesp")
-"""Match the kinds that contain data: PersistentVolume, PersistentVolumeClaim, StatefulSet and Namespace."""
+"""The first letters of the kinds with data: PersistentVolume, PersistentVolumeClaim, StatefulSet and Namespace."""
 _PREVIEW_MOVE_FIX = (
     "if the rollout fails, remove the preview and deploy it again; a preview ignores deletion policies, so check the "
     "other environments' plans for the steps that keep their data"
@@ -55,6 +55,7 @@ def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
     for application in old.applications.values():
         is_removed = application.file not in new.paths
         if is_removed and application.cascades and old.delete_hooks(application):
+            # A path's `owner` is the Application that syncs its directory. Such a path now belongs to the new tree.
             outliving.update(path for path in old.contents[application].values() if not new.owner(path))
     return outliving
 
@@ -103,6 +104,7 @@ def move_warnings(
     """
     at_risk_by_new_owner: dict[str, list[ObjectIdentity]] = {}
     for path, manifest in old.manifests(moved).items():
+        # An object with `generateName` is recreated by each sync, so it does not move.
         if is_lost(manifest, application, successor) and not manifest.identity.is_generated:
             at_risk_by_new_owner.setdefault(moved[path], []).append(manifest.identity)
     for new_owner, objects in at_risk_by_new_owner.items():

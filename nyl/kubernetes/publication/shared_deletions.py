@@ -3,8 +3,10 @@
 Suppose that `staging` defines the Namespace `shop`, in which `prod` has a Deployment. If `staging` removed the
 Namespace from its *tree*, the manifests that it publishes for Argo CD, Kubernetes would delete that Deployment too.
 
-An update is checked with `namespace_removal_errors`, through `check_with_namespace_users`. `teardown_errors` checks the
-removal of a whole tree, which can also delete Applications and objects that both targets define.
+A teardown removes the whole tree, so it can also delete Applications and objects that both targets define.
+
+If two kubeconfig contexts have the same name, nyl only *assumes* that the targets share a cluster or an Argo CD. A
+message that depends on such an assumption explains it. It is still an error, because a deletion cannot be undone.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -22,13 +24,15 @@ from nyl.kubernetes.publication.neighbours import NO_FILES, Neighbour
 
 KEEP_ANNOTATION = f"`{SYNC_OPTIONS}: Prune=false,Delete=false`"
 ORPHAN_POLICY = "`applicationDeletionPolicy: Orphan`"
+_Keys = Collection[ObjectKey]
 
 
 def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterator[NylError]:
     """Yield an error for each part of a tree whose deletion would delete a neighbour's objects."""
     if not neighbours:
         return
-    problems = check_with_namespace_users(partial(_deleted_namespaces, files), neighbours)
+    # A Namespace whose deletion awaits confirmation counts too, because the teardown cannot finish without it.
+    problems = namespace_removal_errors(files, NO_FILES, neighbours, is_confirmed=True)
     for neighbour in neighbours:
         if neighbour.shares_argocd:
             problems += with_assumption(_deleted_applications(files, neighbour), neighbour.argocd_assumption)
@@ -37,39 +41,42 @@ def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterat
     yield from map(as_error, problems)
 
 
-def namespace_removal_errors(old: TreeFiles, new: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
-    """Return an error for each Namespace that the `new` tree removes although it is still in use."""
-    return [error.diagnostic for error in namespace_errors(old, new, users)]
+def namespace_removal_errors(
+    old: TreeFiles, new: TreeFiles, neighbours: Sequence[Neighbour], ignored: _Keys = (), *, is_confirmed: bool = False
+) -> list[Diagnostic]:
+    """Return an error for each Namespace that `new` removes while it is in use.
+
+    The neighbours' `ignored` objects, which this target deploys too, do not count as a use.
+    """
+
+    def find_errors(users: OtherUsers) -> list[Diagnostic]:
+        return [error.diagnostic for error in namespace_errors(old, new, users, is_confirmed=is_confirmed)]
+
+    return check_with_namespace_users(find_errors, neighbours, ignored)
 
 
 def check_with_namespace_users(
-    check: Callable[[OtherUsers], list[Diagnostic]],
-    neighbours: Sequence[Neighbour],
-    ignored: Collection[ObjectKey] = (),
+    check: Callable[[OtherUsers], list[Diagnostic]], neighbours: Sequence[Neighbour], ignored: _Keys
 ) -> list[Diagnostic]:
-    """Call `check(users)`, where `users` finds the neighbours' Applications in a namespace, and return its diagnostics.
+    """Run `check(users)`, where `users("shop")` returns a list such as `["argocd/web of DeploymentTarget prod"]`.
 
-    For example, `users("shop")` returns `["argocd/web of DeploymentTarget prod"]`. It skips the `ignored` objects,
-    which this target deploys too.
+    To find the diagnostics that depend on an assumption, `check` runs again without the neighbours that are assumed.
     """
     diagnostics = check(partial(_namespace_users, neighbours, ignored))
     assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
     if not diagnostics or assumption is None:
         return diagnostics
-    # nyl only assumes that some neighbours share this cluster, because their kubeconfig contexts have the same name.
-    # Check again without them. A diagnostic that disappears depends on that assumption, so its message must say so.
     certain_neighbours = [neighbour for neighbour in neighbours if not neighbour.cluster_assumption]
     certain = check(partial(_namespace_users, certain_neighbours, ignored))
     return [each if each in certain else assumption.explain(each) for each in diagnostics]
 
 
-def _namespace_users(neighbours: Iterable[Neighbour], ignored: Collection[ObjectKey], namespace: str) -> list[str]:
-    """Describe the neighbours' Applications that have objects in a namespace, other than the `ignored` ones."""
+def _namespace_users(neighbours: Iterable[Neighbour], ignored: _Keys, namespace: str) -> list[str]:
     users = set()
     for neighbour in (each for each in neighbours if each.shares_cluster):
-        for key, found in neighbour.files.objects.items():
+        for key, entry in neighbour.files.objects.items():
             if key.namespace == namespace and key not in ignored:
-                users.add(neighbour.describe(found.application))
+                users.add(neighbour.describe(entry.application))
         # Without the published tree, only the declarations show who uses the namespace.
         if neighbour.read_error:
             for address, name in neighbour.declared.applications.items():
@@ -78,14 +85,10 @@ def _namespace_users(neighbours: Iterable[Neighbour], ignored: Collection[Object
     return sorted(users)
 
 
-def _deleted_namespaces(files: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
-    # Include Namespaces that Argo CD deletes only after a person confirms: the teardown cannot finish without that.
-    return [error.diagnostic for error in namespace_errors(files, NO_FILES, users, is_confirmed=True)]
-
-
 def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
     for application in files.children:
-        if application.cascades and application.file in neighbour.files.paths:
+        is_shared = application.file in neighbour.files.paths  # The path consists of its namespace and name.
+        if is_shared and application.cascades:
             yield Diagnostic(
                 Code.APPLICATION_TAKEN,
                 f"DeploymentTarget {neighbour.name} also has Application {application}, so deleting it can delete "
@@ -95,7 +98,8 @@ def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Di
 
 
 def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
-    shared = (key for key in files.objects if key in neighbour.files.objects and key.defined_namespace is None)
+    # Namespaces are checked separately. An object with `generateName` (`is_generated`) is never shared.
+    shared = (key for key in files.objects if key in neighbour.files.objects and not key.is_namespace)
     owners = {files.objects[key].path: files.objects[key].application for key in shared}
     lost = [
         str(manifest.identity)

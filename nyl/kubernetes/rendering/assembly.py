@@ -5,11 +5,7 @@
     _nyl/catalog/     the catalog: Argo CD's Applications and AppProjects, and a parent Application that syncs them
 
 A tree can also have *state files*, such as `images.json`, which supply inputs to Releases and are unrelated to nyl's
-state. A written tree also has an *index*, which lists its files and the sources that they were rendered from.
-
-`TreeAssembly.tree` generates the Namespaces and the catalog, checks the list of all files for conflicts, and collects
-the warnings. It needs only each file's `FileFacts`: its hashes, the object in it, and its source line. The contents of
-the Releases' files are read later and on demand, through `CompiledContents`.
+state. To check the files for conflicts, nyl needs only their `FileFacts`: the hashes, the object, and its source line.
 """
 
 import hashlib
@@ -56,19 +52,23 @@ class _File(Struct, frozen=True):
 
 
 class TreeAssembly(Struct, frozen=True):
-    """The parts of a tree. `plan` is the target's list of declared Releases, and `releases` has their output."""
+    """The parts of a tree: the target's declarations, its Releases' inputs, and their rendered output."""
 
     plan: TargetReleases
     inputs: ResolvedInputs
     releases: Mapping[ReleaseAddress, RenderedRelease]
+
+    @property
+    def _declared(self) -> TargetReleases:
+        return self.plan  # The target's groups and Releases, despite the field's name.
 
     def tree(self, contents: Collection[ReleaseBytes]) -> RenderedTree:
         """Build the tree. `contents` has a reader for each Release's files. Raises all conflicts together."""
         problems = Problems()
         generated = dict(self._generate_objects(problems))
         extra_files = self._extra_files(generated)
-        check_folders(self.plan, problems)
-        check_includes(self.plan, self.releases, problems)
+        check_folders(self._declared, problems)
+        check_includes(self._declared, self.releases, problems)
         files = [*self._release_files(), *((path, file.facts) for path, file in extra_files.items())]
         check_objects(files, problems, dict(self._default_namespaces()))
         for problem in path_collisions(files):
@@ -76,32 +76,35 @@ class TreeAssembly(Struct, frozen=True):
         source_digests = self._source_digests(problems)
         problems.raise_any()
         all_sources = {**source_digests, **self.inputs.provenance}  # `provenance` has the inputs' files and values.
-        target = self.plan.target
+        target = self._declared.target
+        session = self._declared.session
         return RenderedTree(
             target=target.target,
             cluster=target.cluster,
             files=dict(sorted(files)),
             contents=CompiledContents({path: file.content for path, file in extra_files.items()}, contents),
             inputs=dict(sorted(all_sources.items())),
-            commit=self.plan.session.commit,
+            commit=session.commit,
             releases=len(self.releases),
             # State files that the tree does not contain, but that publishing must not remove:
             read_state=self.inputs.read_state,
             suspended_state=self.inputs.suspended_state,
             warnings=(
                 *self._rendering_warnings(),
-                *argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
-                *unused_manifests(self.plan, all_sources.keys()),
-                *unfiltered_warnings(self.plan.session.unfiltered),  # files whose Git filter is not set up
+                *argocd_warnings(self._declared, self.releases, generated.values(), dict(files)),
+                *unused_manifests(self._declared, all_sources.keys()),
+                *unfiltered_warnings(session.unfiltered),  # files whose Git filter is not set up
             ),
-            project=self.plan.session.identity,
-            unreadable=self.plan.unreadable,
-            missing_sources=self.plan.missing_sources,
+            # With these, publishing detects manifests that would be overwritten or removed by mistake:
+            project=session.identity,
+            unreadable=self._declared.unreadable,
+            missing_sources=self._declared.missing_sources,
         )
 
     def _extra_files(self, generated: Mapping[str, Manifest]) -> dict[str, _File]:
         """Return the files that no Release renders: the `generated` objects, state files and placeholders."""
-        files = _serialize_objects(cache=self.plan.session.known, manifests=generated)
+        cache = self._declared.session.known
+        files = _serialize_objects(cache, generated)
         for state_file in self.inputs.state_files:
             files[state_file.path] = _File(content_facts(state_file.content), state_file.content)
         # Argo CD cannot sync an Application whose directory is missing, so an empty one gets a `.gitkeep`.
@@ -111,13 +114,13 @@ class TreeAssembly(Struct, frozen=True):
 
     def _release_files(self) -> Iterator[tuple[str, FileFacts]]:
         for address, release in self.releases.items():
-            folder = self.plan.folders[address]
+            folder = self._declared.folders[address]
             for path, facts in release.files.items():
                 yield f"{folder}/{path}", facts
 
     def _empty_folders(self, generated: Collection[str]) -> Iterator[str]:
         for address, release in self.releases.items():
-            folder = self.plan.folders[address]
+            folder = self._declared.folders[address]
             if not release.files and not any(path.startswith(f"{folder}/") for path in generated):
                 yield folder
 
@@ -127,18 +130,15 @@ class TreeAssembly(Struct, frozen=True):
             unknown = kinds_of_unknown_scope([release])
             if not unknown:
                 continue
+            destination = self._declared.releases[address].destination or ""
             for path, facts in release.files.items():
                 if facts.identity and (facts.identity.group, facts.identity.kind) in unknown:
-                    yield f"{self.plan.folders[address]}/{path}", self.plan.releases[address].destination or ""
+                    yield f"{self._declared.folders[address]}/{path}", destination
 
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
-        has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
-        # Only for error messages. A fix may tell the user to declare the namespace `shop-dev`. Each preview needs its
-        # own namespace, so if the project has previews, the fix suggests `shop-{{ target.metadata.name }}` instead.
-        target_name_in_fix = self.plan.target.name if has_previews else None
         try:
-            managed = managed_namespaces(self.namespace_users(), self.plan.groups, target_name_in_fix)
+            managed = managed_namespaces(self.namespace_users(), self._declared.groups, self._target_name_in_fix())
         except NylError as error:
             problems.add(error)
             managed = ()
@@ -146,12 +146,18 @@ class TreeAssembly(Struct, frozen=True):
             manifest = namespace.manifest()
             yield f"{self._folder_of(namespace)}/{manifest_path(manifest.identity)}", manifest
         overrides = {address: release.spec.application_override for address, release in self.releases.items()}
-        for manifest in catalog_objects(self.plan, overrides, managed, problems):
+        for manifest in catalog_objects(self._declared, overrides, managed, problems):
             yield catalog_path(manifest.identity), manifest
+
+    def _target_name_in_fix(self) -> str | None:
+        """Return the name, such as `dev`, that an error's fix replaces to suggest `shop-{{ target.metadata.name }}`."""
+        # A target that is a template is copied for each preview, and each copy needs a separate namespace.
+        has_previews = any(target.is_template for target in self._declared.session.declarations.targets.values())
+        return self._declared.target.name if has_previews else None
 
     def namespace_users(self) -> Iterator[NamespaceUser]:
         """Yield, for each Release, the namespaces that it deploys to and the Namespace objects that it defines."""
-        for address, declared in self.plan.releases.items():
+        for address, declared in self._declared.releases.items():
             release = self.releases[address]
             destination = (declared.destination,) if declared.destination else ()
             namespaces = (*destination, *release.spec.additional_namespaces)
@@ -159,33 +165,29 @@ class TreeAssembly(Struct, frozen=True):
             yield NamespaceUser(address, declared.group, declared.document.location, namespaces, dict(authored))
 
     def _folder_of(self, namespace: ManagedNamespace) -> str:
-        return self.plan.folders[namespace.owner] if namespace.owner else dedicated_folder(namespace.name)
+        return self._declared.folders[namespace.owner] if namespace.owner else dedicated_folder(namespace.name)
 
     def _source_digests(self, problems: Problems) -> dict[str, str]:
-        """Return the digest of each source file, for the tree's index.
-
-        The key is a local file's path, `@git/<url>@<commit>/<path>` in another repository, or `@link/<path>` for a
-        symlink.
-        """
-        local_files = self.plan.sources()
-        other_files: dict[str, str] = {}
+        """Return the digest of each source file. They are published as a record of the tree's origin."""
+        local_files = dict(self._declared.sources())  # by path, starting with nyl.toml and the declarations
+        remote_files: dict[str, str] = {}  # by `@git/<url>@<commit>/<path>`
+        local_links: dict[str, str] = {}  # by `@link/<path>`. The commit already determines a remote symlink.
         for address, release in self.releases.items():
-            remote = self.plan.remote.source(self.plan.releases[address].group)
-            if remote is None:
-                local_files.update(release.sources)
-            else:
-                other_files.update({remote.key(path): digest for path, digest in release.sources.items()})
+            remote = self._declared.remote.source(self._declared.releases[address].group)
+            if remote is not None:
+                remote_files.update({remote.key(path): digest for path, digest in release.sources.items()})
+                continue
+            local_files.update(release.sources)
             for path, target in release.links.items():
-                # Another repository's symlinks need no entry: its files' keys already contain the commit.
-                if target and remote is None:
-                    other_files[f"{LINK}{path}"] = hashlib.sha256(os.fsencode(target)).hexdigest()
+                if target:  # '' stands for a missing path.
+                    local_links[f"{LINK}{path}"] = hashlib.sha256(os.fsencode(target)).hexdigest()
         check_sources(local_files, problems)
-        return {**local_files, **other_files}
+        return {**local_files, **remote_files, **local_links}
 
     def _rendering_warnings(self) -> tuple[Diagnostic, ...]:
-        release_warnings = (warning for release in self.releases.values() for warning in release.warnings)
-        kind_warnings = unknown_kinds(self.releases.values())
-        return tuple(dict.fromkeys((*self.plan.warnings, *self.inputs.warnings, *release_warnings, *kind_warnings)))
+        of_releases = (warning for release in self.releases.values() for warning in release.warnings)
+        of_kinds = unknown_kinds(self.releases.values())
+        return tuple(dict.fromkeys((*self._declared.warnings, *self.inputs.warnings, *of_releases, *of_kinds)))
 
 
 def check_sources(sources: Iterable[str], problems: Problems) -> None:
@@ -198,7 +200,6 @@ def check_sources(sources: Iterable[str], problems: Problems) -> None:
 
 
 def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[str, _File]:
-    """Return the file of each generated object, by path. The YAML is cached."""
     keys = {path: digest_of([manifest.value, manifest.provenance]) for path, manifest in manifests.items()}
     table = CacheTable[bytes](cache, "written-objects", f"{__version__}/1", bytes)
     cached = table.get_many(keys.values())

@@ -87,6 +87,7 @@ def _release_application(
     document = release.document
     manifest = application(context, group, document, names.of(group, document), release.destination or "")
     manifest = customized(manifest, override, group, document.location)
+    # Server-side apply needs matching compare options. They come last, because they depend on the override.
     return with_matching_diff(manifest) if group.sync_defaults is SyncDefaults.SERVER_SIDE else manifest
 
 

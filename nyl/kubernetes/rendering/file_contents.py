@@ -45,7 +45,6 @@ class CompiledContents:
 
     @staticmethod
     def _read_release(source: ReleaseBytes, paths: Collection[str]) -> dict[str, bytes]:
-        """Cut the files at `paths` out of the Release's concatenated contents."""
         data = source.read()
         offset = 0
         ranges = {}

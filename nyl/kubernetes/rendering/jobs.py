@@ -6,7 +6,7 @@ templates with the variables `values`, `cluster` and `target`, and `inputs` if t
 A `ReleaseJob` combines a `BundleSource`, which locates these files, with the `ReleaseTemplates` that render each one to
 a `BundleText`. Running the job produces a `FreshRelease`.
 
-A DeploymentTarget has one `BundleTemplates`, whose `with_inputs` returns the `ReleaseTemplates` of each Release.
+A DeploymentTarget has one `TargetTemplates`, whose `with_inputs` returns the `ReleaseTemplates` of each Release.
 """
 
 from collections.abc import Mapping, Sequence
@@ -91,7 +91,7 @@ class BundleText:
         )
 
 
-class BundleTemplates:
+class TargetTemplates:
     """The template engine and variables that a target's Releases share, so that each template is compiled once."""
 
     def __init__(self, context: Mapping[str, Any]) -> None:
@@ -127,7 +127,7 @@ class BundleTemplates:
 class ReleaseTemplates:
     """Renders the files of one Release's bundle, with the target's variables and the Release's `inputs`."""
 
-    def __init__(self, templates: BundleTemplates, inputs: Mapping[str, Any] | None) -> None:
+    def __init__(self, templates: TargetTemplates, inputs: Mapping[str, Any] | None) -> None:
         self._templates = templates
         self._inputs = inputs
         self._context: TemplateContext | None = None

@@ -86,7 +86,6 @@ def _open_expander(session: RenderSession) -> Expander:
 
 
 def _with_entry_files(jobs: Iterable[ReleaseJob]) -> Iterator[tuple[ReleaseJob, bytes]]:
-    """Yield each job with its entry file's content, reading in batches."""
     remaining = iter(jobs)
     while batch := list(islice(remaining, _ENTRY_FILES_PER_READ)):
         by_tree: dict[int, list[ReleaseJob]] = {}
@@ -118,9 +117,9 @@ def _published_copy(
 ) -> FreshRelease | None:
     """Return the published files, or None if a dependency has changed. Neither Helm nor Kustomize renders anything."""
     dry_run = expander.expand(bundle.manifests, replace(context, only_inputs=True))
-    # Rendering no objects leaves only the dependencies, which `restore` compares with those that were published.
-    dependencies = _render_files(job, bundle, replace(dry_run, manifests=()), scopes={}).release
-    return published.restore(job, dependencies)
+    # `restore` reads the dependencies from a RenderedRelease, so build one that has no objects.
+    without_objects = _render_files(job, bundle, replace(dry_run, manifests=()), scopes={}).release
+    return published.restore(job, without_objects)
 
 
 def _collect_result(
@@ -156,7 +155,7 @@ def _render_files(
         files=files.files,
         sizes=tuple(map(len, files.bodies)),
         scopes=files.scopes,
-        open_kinds=placement.open_kinds,
+        open_kinds=placement.open_kinds,  # the scope that was assumed for each custom kind
         includes=bundle.includes,
         sources={**bundle.sources, **expansion.sources},
         folders=expansion.folders,
@@ -170,7 +169,8 @@ def _render_files(
 
 def _namespace_rules(job: ReleaseJob, bundle: Bundle) -> NamespaceRules:
     additional = bundle.spec.additional_namespaces
-    return NamespaceRules(str(job.address), job.destination, additional, is_checked=job.is_scoped)
+    restricts_namespaces = job.is_scoped
+    return NamespaceRules(str(job.address), job.destination, additional, is_checked=restricts_namespaces)
 
 
 def _own_scopes(expansion: ExpandedRelease) -> dict[KindName, KindScope]:

@@ -34,7 +34,7 @@ class CachedRelease(Struct, frozen=True):
     """Digest of each directory listing that affects the result."""
     helm: str
     """A fingerprint of the versions of Helm and Kustomize, or '' if the Release needs neither."""
-    is_reused: bool = False  # whether the files were copied from the published branch
+    is_reused: bool = False  # The files were copied from the published branch, so a forced render skips this entry.
 
 
 class ReleaseCache:
@@ -86,7 +86,8 @@ class ReleaseCache:
     def _is_valid(self, record: CachedRelease, job: ReleaseJob) -> bool:
         """Check that the tools, downloads, source files, symlinks, directories and include matches are unchanged."""
         tree = job.source.tree
-        if record.helm and record.helm != self._tools_fingerprint(record.release.tools):
+        cached_tools = record.helm
+        if cached_tools and cached_tools != self._tools_fingerprint(record.release.tools):
             return False
         if any(self._store.digest(key) != digest for key, digest in record.release.artifacts.items()):
             return False

@@ -72,7 +72,7 @@ def check_objects(
     first: dict[ObjectIdentity, FileFacts] = {}
     for path, facts in files:
         identity = facts.identity
-        if identity is None or identity.is_generated:
+        if identity is None or identity.is_generated:  # With `generateName`, each object gets a unique name.
             continue
         if namespaces and path in namespaces and not identity.namespace:
             identity = replace(identity, namespace=namespaces[path])

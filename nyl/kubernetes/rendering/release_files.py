@@ -62,7 +62,7 @@ class Placement:
     scopes: Mapping[KindName, KindScope]
     """The scopes that the CRDs known so far declare."""
     open_kinds: dict[KindName, KindScope | None] = field(default_factory=dict)
-    """The scope used for each custom kind, or None if unknown. The Release is rendered again if a later CRD differs."""
+    """The scope assumed for each custom kind, or None. It is still open: a later CRD that differs causes a rerender."""
     warnings: list[Diagnostic] = field(default_factory=list)
 
     def placed(self, manifest: Manifest) -> Manifest:
@@ -95,7 +95,8 @@ class Placement:
     def _scope(self, kind: KindName) -> KindScope | None:
         scope = BUILT_IN_SCOPES.get(kind)
         if scope is None:
-            scope = self.open_kinds[kind] = self.scopes.get(kind)
+            scope = self.scopes.get(kind)
+            self.open_kinds[kind] = scope
         return scope
 
     def _check_namespace(self, manifest: Manifest, namespace: str) -> None:

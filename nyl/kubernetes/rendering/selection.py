@@ -42,7 +42,7 @@ from nyl.kubernetes.inputs.sources import InputSources, ProjectSources, Publishe
 from nyl.kubernetes.model.layout import release_folder
 from nyl.kubernetes.model.manifests import digest_of
 from nyl.kubernetes.model.resources import ApplicationGroup, DeploymentTarget, ReleaseAddress, ReleaseDocument
-from nyl.kubernetes.rendering.jobs import BundleSource, BundleTemplates, ReleaseJob
+from nyl.kubernetes.rendering.jobs import BundleSource, ReleaseJob, TargetTemplates
 from nyl.kubernetes.rendering.previews import PreviewScope
 from nyl.kubernetes.rendering.remote_releases import RemoteReleases, expansion_project
 from nyl.project.config import FILE_NAME
@@ -206,7 +206,7 @@ def release_jobs(selection: TargetReleases, inputs: ResolvedInputs) -> dict[Rele
 class _JobFactory:
     def __init__(self, selection: TargetReleases) -> None:
         self._selection = selection
-        self._templates = BundleTemplates(selection.target.context)
+        self._templates = TargetTemplates(selection.target.context)
         self._context_digest = digest_of(selection.target.context)
         self._project = expansion_project(selection.session.tree, selection.session.project.config)
         self._excluded_directories = excluded_source_directories(selection.session)

@@ -112,8 +112,8 @@ def unused_manifests(selection: TargetReleases, used: Collection[str]) -> Iterat
     """Warn about the project's manifests whose paths are not in `used`, except in chart and Kustomize directories."""
     tree = selection.session.tree
     if isinstance(tree, RecordingTree):
-        # This rendering only computes the unit's execution key, and has to be repeated whenever a file that it read
-        # changes. Reading the unused files would make their edits repeat it too.
+        # A RecordingTree records each file that is read as an input of a cached result. If it read the unused files,
+        # editing one of them would invalidate that result.
         return
     for group in selection.groups.values():
         if group.source.is_remote:

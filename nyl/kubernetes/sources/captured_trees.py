@@ -45,10 +45,10 @@ class GitTrees(Protocol):
 
 
 class CapturedTrees(Struct, frozen=True):
-    """A `GitTrees` that reads captured archives from `artifacts`, and uses `git` to create missing ones."""
+    """A `GitTrees` that reads captured archives, and uses `git` to create missing ones."""
 
     git: GitTrees
-    artifacts: DownloadReader
+    artifacts: DownloadReader  # the downloads, which include the archives
 
     def tree(self, url: str, commit: str, lock: str) -> WholeTree:
         """Return a lazy tree, which raises NylError on access if it is unavailable."""
@@ -71,7 +71,7 @@ class CapturedTree:
         self._load_tree = load_tree
         self._directory_archives: dict[str, _Unpacked] = {}
         self._file_archives: dict[str, _Unpacked] = {}
-        self._lock = threading.RLock()
+        self._mutex = threading.RLock()
 
     def files(self, suffixes: tuple[str, ...]) -> Mapping[str, str]:
         """Return the object IDs of the regular files with one of the suffixes."""
@@ -105,7 +105,7 @@ class CapturedTree:
         return content
 
     def _lookup(self, path: str) -> tuple[TreeEntry, bytes] | None:
-        with self._lock:
+        with self._mutex:
             for folder in _parents(path):
                 # Prefer a parent directory's archive, even one that is stored but not yet loaded. That way, it does not
                 # matter whether the file or the directory is accessed first.
@@ -122,7 +122,7 @@ class CapturedTree:
 
     def _load_directory(self, folder: str) -> _Unpacked:
         """Return an archive that contains the directory. It may be that of a parent, or of the root ("")."""
-        with self._lock:
+        with self._mutex:
             for parent, archive in self._directory_archives.items():
                 if not parent or folder == parent or folder.startswith(f"{parent}/"):
                     return archive
