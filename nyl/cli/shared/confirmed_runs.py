@@ -34,7 +34,7 @@ from nyl.engine.planning.teardown_plans import plan_teardown
 from nyl.engine.prepare.facts import with_facts
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules import confirmations as rules
-from nyl.engine.rules.teardown import Permissions
+from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.report import questions
 from nyl.report.held_plans import HeldPlans
 from nyl.report.progress import ProgressMode
@@ -144,7 +144,9 @@ def _present(
 
 
 def _plan_teardown(request: TeardownRequest, workspace: Workspace) -> Report:
-    permissions = Permissions(allow_dependents=request.allow_dependents, allow_incomplete=request.allow_incomplete)
+    permissions = TeardownPermissions(
+        allow_dependents=request.allow_dependents, allow_incomplete=request.allow_incomplete
+    )
     selection = Selection((request.environment,))
     report = plan_teardown(workspace, selection, request.concurrency, request.units, request.source, permissions)
     (section,) = report.environments

@@ -28,6 +28,7 @@ from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.model.selectors import named_units
 from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
@@ -43,15 +44,7 @@ from nyl.engine.rules.exec_repairs import (
     with_repair,
     without_repair,
 )
-from nyl.engine.run.state_operations import (
-    Actor,
-    DraftTransition,
-    StateChange,
-    StateOperation,
-    named_units,
-    operate,
-    take,
-)
+from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, operate, take_lease
 from nyl.state.model.documents import DesiredUnit, Repair
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import ReceiptFacts
@@ -131,7 +124,7 @@ class _RepairRecorder(Struct):
                 observed={name: with_repair(latest, snapshot.observed.get(name), repair)},
                 summary={"units": {name: entry}},
             ),
-            count="1 repaired",
+            headline_note="1 repaired",
         )
 
     def withdraw(self, snapshot: StateSnapshot, _actor: Actor) -> StateChange:
@@ -145,7 +138,7 @@ class _RepairRecorder(Struct):
                 observed={name: without_repair(observed, self.earlier_repair)},
                 summary={"units": {name: {"result": "unchanged"}}},
             ),
-            count="1 unchanged",
+            headline_note="1 unchanged",
         )
 
 
@@ -159,8 +152,8 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     identity = commit_identity(workspace, operation.author)
     (unit,) = named_units(operation.environment, (request.unit,))
     store = state_of(workspace, operation.environment)
-    take_lease = partial(take, workspace, store, operation, identity)
-    snapshot = read_state_or_wait_for_import(store, workspace.clock.now(), take_lease)
+    acquire_lease = partial(take_lease, workspace, store, operation, identity)
+    snapshot = read_state_or_wait_for_import(store, workspace.clock.now(), acquire_lease)
     document = require_repairable(snapshot, unit, lambda desired: _supports_exec(workspace, desired))
     units = RecordedUnits(workspace, operation.environment, store.access.repository, request.source)
     recorded_unit = units.read((document,))[unit]

@@ -15,13 +15,12 @@ from nyl.core.text import with_article
 from nyl.engine.commands.exec import ToolOutcome, run_unit_tool
 from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.model.selectors import no_such_unit
+from nyl.engine.model.selectors import named_units, no_such_unit
 from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.run.state_operations import named_units
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.lease import assess_lease
 from nyl.state.model.snapshot import StateSnapshot

@@ -11,12 +11,12 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Report
-from nyl.engine.model.selectors import no_such_unit
+from nyl.engine.model.selectors import named_units, no_such_unit
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.evidence import obsolete_evidence
 from nyl.engine.rules.lifecycle import abandon_command
-from nyl.engine.run.state_operations import DraftTransition, StateChange, StateOperation, named_units, operate
+from nyl.engine.run.state_operations import DraftTransition, StateChange, StateOperation, operate
 from nyl.state.model.documents import DesiredUnit, LifecycleState, TeardownProgress
 from nyl.state.model.snapshot import Consumption, StateSnapshot
 
@@ -49,7 +49,7 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
     observed = dict.fromkeys(unit for unit in units if unit in snapshot.observed)
     return StateChange(
         DraftTransition(desired=deleted, observed=observed, summary={"units": results}, consumes=refs_to_delete),
-        count=f"{len(units)} forgotten",  # for the commit's subject
+        headline_note=f"{len(units)} forgotten",
         details={"forgotten": list(units)},
         diagnostics=tuple(_left_in_place(snapshot.environment, snapshot.desired[unit]) for unit in with_resources),
     )
@@ -63,7 +63,9 @@ def _without_claims(snapshot: StateSnapshot, units: Sequence[str]) -> StateChang
     observed = {unit: replace(snapshot.observed[unit], claims={}) for unit in units if unit in snapshot.observed}
     results = {unit: {"result": "claims-forgotten"} for unit in units}
     transition = DraftTransition(desired=desired, observed=observed, summary={"units": results})
-    return StateChange(transition, count=f"{len(units)} claims-forgotten", details={"claimsForgotten": list(units)})
+    return StateChange(
+        transition, headline_note=f"{len(units)} claims-forgotten", details={"claimsForgotten": list(units)}
+    )
 
 
 def _check_forgettable(snapshot: StateSnapshot, unit: str) -> None:

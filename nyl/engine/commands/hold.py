@@ -20,12 +20,12 @@ from nyl.core.structs import replace
 from nyl.core.text import NAME_RULE, did_you_mean, is_name
 from nyl.engine.commands.run_import import Imported, operate_after_import
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.model.selectors import no_such_unit
+from nyl.engine.model.selectors import named_units, no_such_unit
 from nyl.engine.prepare.environment_lookup import environment_named, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.exec_repairs import repair_approval_warning, repair_of
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, lift_hold
-from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, named_units
+from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation
 from nyl.state.model.documents import Hold, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import LeaseUnavailable
@@ -67,7 +67,7 @@ class _HoldRequest(Struct, frozen=True):
         entries = {unit: _summary_entry("held", self.reason) for unit in documents}
         return StateChange(
             DraftTransition(desired=documents, summary={"units": entries}),
-            count=f"{len(documents)} held",
+            headline_note=f"{len(documents)} held",
             details={"held": sorted(self.units)},
             diagnostics=self.unknown_unit_warnings(snapshot.environment, frozenset(snapshot.desired)),
         )
@@ -170,7 +170,7 @@ def _resumption(snapshot: StateSnapshot, units: tuple[str, ...]) -> StateChange:
     )
     return StateChange(
         DraftTransition(desired=documents, summary={"units": entries}),
-        count=f"{len(documents)} resumed",
+        headline_note=f"{len(documents)} resumed",
         details={"resumed": sorted(documents)},
         diagnostics=approval_warnings,
     )

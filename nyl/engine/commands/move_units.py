@@ -22,7 +22,7 @@ from nyl.core.structs import replace
 from nyl.engine.commands.move_state import check_no_late_results
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.model.results import Report
-from nyl.engine.model.selectors import no_such_unit
+from nyl.engine.model.selectors import named_units, no_such_unit
 from nyl.engine.prepare.environment import RenderedEnvironment, render_environment
 from nyl.engine.prepare.environment_lookup import declared_environment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
@@ -33,7 +33,7 @@ from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.ledger import changed_documents, with_replaced_attempts
 from nyl.engine.rules.lifecycle import is_requested_or_started, mark_retained
 from nyl.engine.rules.renames import is_replaceable
-from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, named_units, operate_on
+from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, operate_on
 from nyl.git.partial_clones import hand_over
 from nyl.git.worktree.snapshots import worktree_commit_of
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord
@@ -165,7 +165,9 @@ class _UnitMove(Struct, frozen=True):
         route = {"fromEnvironment": self.old_store.refs.environment, "toEnvironment": self.operation.environment}
         summary: dict[str, object] = {"units": {unit: {"result": result} for unit in self.units}, **route}
         details: dict[str, object] = {result: list(self.units), **route}
-        return StateChange(replace(transition, summary=summary), count=f"{len(self.units)} {result}", details=details)
+        return StateChange(
+            replace(transition, summary=summary), headline_note=f"{len(self.units)} {result}", details=details
+        )
 
     def _check(self, old_state: StateSnapshot, new_state: StateSnapshot) -> None:
         check_no_late_results(old_state, self.units)

@@ -153,7 +153,7 @@ def abandon(snapshot: StateSnapshot, units: Sequence[str], actor: Actor, reason:
             summary={"units": dict.fromkeys(units, entry)},
             consumes=_evidence_to_delete(snapshot, observed),
         ),
-        count=f"{len(units)} teardown-abandoned",
+        headline_note=f"{len(units)} teardown-abandoned",
         details={"abandoned": list(units)},
         diagnostics=warnings,
     )
@@ -179,7 +179,7 @@ def combine_changes(
             summary={"units": results, "conditions": conditions},
             consumes=_evidence_to_delete(snapshot, observed),
         ),
-        count=f"{len(changes)} {result}",
+        headline_note=f"{len(changes)} {result}",
         details={"units": {unit: change.details for unit, change in changes.items()}},
     )
 
@@ -285,7 +285,7 @@ def _unit_change(
             summary={"units": {unit: dict(summary)}, **cleared},
             consumes=to_delete,
         ),
-        count=f"1 {summary['result']}",
+        headline_note=f"1 {summary['result']}",
         details={"unit": unit, **cleared, "evidence": late_results},
     )
 

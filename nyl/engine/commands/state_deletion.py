@@ -22,7 +22,7 @@ from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.removal.teardowns import Teardowns
 from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
 from nyl.engine.rules.teardown import TeardownStatus
-from nyl.engine.run.state_operations import DraftTransition, StateChange, StateOperation, operate, take
+from nyl.engine.run.state_operations import DraftTransition, StateChange, StateOperation, operate, take_lease
 from nyl.state.model.documents import LifecycleState
 from nyl.state.model.snapshot import Consumption, StateSnapshot
 
@@ -76,8 +76,8 @@ def _check_before_decommission(workspace: Workspace, operation: StateOperation) 
     declared_environment(workspace, operation.environment)  # raises for a preview
     # A dead run may have left units uncertain, which a person must review before they are destroyed. This raises
     # NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED unless another command imports that run in time.
-    take_lease = partial(take, workspace, store, operation, identity)
-    read_state_or_wait_for_import(store, workspace.clock.now(), take_lease)
+    acquire_lease = partial(take_lease, workspace, store, operation, identity)
+    read_state_or_wait_for_import(store, workspace.clock.now(), acquire_lease)
 
 
 def _check_deletable(teardowns: Teardowns) -> None:

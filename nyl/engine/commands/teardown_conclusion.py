@@ -27,10 +27,9 @@ from nyl.engine.removal.teardown_warnings import deletion_warnings
 from nyl.engine.rules.holds import DeclaredKinds
 from nyl.engine.rules.ledger import Ledger, consumed_refs, imported_record
 from nyl.engine.rules.lifecycle import Kind
-from nyl.engine.rules.takeover import describe_breaks
-from nyl.engine.run.commit_messages import summary
+from nyl.engine.run.commit_messages import describe_breaks, summary
 from nyl.engine.run.conclusion import ledger_transition
-from nyl.engine.run.state_operations import landed_section
+from nyl.engine.run.state_operations import build_section
 from nyl.state.model.documents import EnvironmentRecord, LifecycleState, SourceOverride, TeardownRequested
 from nyl.state.model.snapshot import Consumption, Landed, Transition
 
@@ -95,7 +94,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         """Build the environment's report. `landed` has the pushed state commits, and `extra` has more diagnostics."""
         takeover = self.ledger.takeover
         return replace(
-            landed_section(self.facts.environment, self.ledger.snapshot, landed),
+            build_section(self.facts.environment, self.ledger.snapshot, landed),
             units=self.units,
             run=self.facts.run,
             source=self.facts.source_commit,

@@ -132,3 +132,9 @@ def no_such_unit(environment: str, unit: str, known: Iterable[str], otherwise: s
 
 def _usage_error(text: str, problem: str, unit: str) -> NylError:
     return NylError(Code.USAGE, f"The unit argument {text} {problem}.", f"write <environment>/{unit}")
+
+
+def named_units(environment: str, units: Sequence[str]) -> tuple[str, ...]:
+    """Return the sorted unit names of `--unit` options, without environment prefixes. Raises NYL-USAGE."""
+    named = units_by_environment(units, (environment,)) or {}
+    return tuple(sorted(named.get(environment, ())))

@@ -45,13 +45,14 @@ from nyl.engine.removal.teardown_warnings import waiting_warnings
 from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import owned_kinds
 from nyl.engine.rules.repeat_commands import redeploy_command
-from nyl.engine.rules.requested_teardowns import TeardownIntent, owned_kinds, rejected_teardowns
-from nyl.engine.rules.teardown import Permissions, queued_deletions
+from nyl.engine.rules.requested_teardowns import TeardownOptions, rejected_teardowns
+from nyl.engine.rules.teardown import TeardownPermissions, queued_deletions
 from nyl.project.resources import Enforcement, Environment
 from nyl.state.model.documents import TeardownRequested
 
-_NO_PERMISSIONS = Permissions()
+_NO_PERMISSIONS = TeardownPermissions()
 
 
 def plan_teardown(
@@ -60,7 +61,7 @@ def plan_teardown(
     concurrency: int | None = None,
     units: Sequence[str] = (),
     source: str | None = None,
-    permissions: Permissions = _NO_PERMISSIONS,
+    permissions: TeardownPermissions = _NO_PERMISSIONS,
 ) -> Report:
     """Plan the teardown of `units`, or else of all, consumers first.
 
@@ -84,7 +85,7 @@ def _plan_or_report_error(
     environment: Environment,
     named: frozenset[str] | None,
     revision: str | None,
-    permissions: Permissions,
+    permissions: TeardownPermissions,
 ) -> Job[EnvironmentReport]:
     """Plan one environment. An error becomes its report, so that the others are still planned."""
     try:
@@ -98,7 +99,7 @@ def _plan_environment(
     environment: Environment,
     named: frozenset[str] | None,
     revision: str | None,
-    permissions: Permissions,
+    permissions: TeardownPermissions,
 ) -> Job[EnvironmentReport]:
     """Plan the teardown of the `named` units, or of all for None. Raises NylError where `nyl teardown` would."""
     # 1. Load the state.
@@ -156,15 +157,15 @@ def _request_in_memory(
     ledger: Ledger,
     recorded_units: RecordedUnits,
     named: frozenset[str] | None,
-    permissions: Permissions,
+    permissions: TeardownPermissions,
 ) -> LifecycleWork:
     """Add the teardown request to the ledger, and return the `LifecycleWork` that will decide on it."""
     now = invocation.workspace.clock.now()
     if named is None:
         request = TeardownRequested(by="`nyl teardown --all`", at=now, reason="decommission")
-        intent = TeardownIntent(request, everything=True)
+        intent = TeardownOptions(request, everything=True)
     else:
-        intent = TeardownIntent(TeardownRequested(by="`nyl teardown`", at=now, reason="teardown"))
+        intent = TeardownOptions(TeardownRequested(by="`nyl teardown`", at=now, reason="teardown"))
     environment_record = ledger.snapshot.environment_record
     deployed_source = Source(environment_record.source_commit if environment_record else "")
     facts = RunFacts.dry_run(environment.name, deployed_source, ledger.snapshot.desired_commit)

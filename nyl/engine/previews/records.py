@@ -7,7 +7,7 @@ from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Result
 from nyl.engine.prepare.state_owner import WorkspaceOwner
-from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, transition_of
+from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, with_commit_message
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import PreviewRecord
@@ -35,7 +35,9 @@ def write_record(
         if archive:  # the project's path must be the one in the source commit
             stored = replace(stored, project=WorkspaceOwner(workspace, transaction.store.refs.location).record())
         draft = replace(changes(snapshot), summary=summary, record=stored)
-        return transition_of(workspace, StateOperation(operation, snapshot.environment), StateChange(draft), actor)
+        return with_commit_message(
+            workspace, StateOperation(operation, snapshot.environment), StateChange(draft), actor
+        )
 
     decide_and_write(session, decide, lambda transition: session.amend(transition, archive))
 

@@ -48,7 +48,7 @@ from nyl.engine.rules.attempts import attempts_of, for_teardown, with_teardown_c
 from nyl.engine.rules.claim_conflicts import SEPARATE_PREVIEW
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.previews import adds_own_claim
-from nyl.engine.rules.teardown import Permissions
+from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.engine.run.transaction import Transaction
 from nyl.project.config import FILE_NAME, load_config
 from nyl.project.resources import Environment, StateLocation
@@ -160,7 +160,7 @@ class _Removal(TeardownRun):
         self._ledger = load_ledger(self._transaction.store, without_holds, units={}, now=self._workspace.clock.now())
         # A unit without a uid has never run, or was torn down.
         self._units = frozenset(name for name, document in self._ledger.recorded.items() if document.unit.uid)
-        permissions = Permissions(
+        permissions = TeardownPermissions(
             allow_dependents=True, allow_incomplete=self._request.allow_incomplete, needs_approvals=False
         )
         # `{}` is the ownership set: the preview no longer selects any unit.

@@ -83,8 +83,8 @@ class EvidenceLog:
         This compares the execution keys of the units that the test covers in the version `state`. It returns False for
         a result from a summary, a checkpoint or a commit message, whose receipts are unknown.
         """
-        one = self._revisions_with_results.get(first.position)
-        other = self._revisions_with_results.get(second.position)
+        one = self._revisions_with_results.get(first.age)
+        other = self._revisions_with_results.get(second.age)
         if state is None or one is None or other is None:
             return False
         units = state.record.ownership if scope == ENVIRONMENT_SCOPE else tested_units(scope, state.desired)

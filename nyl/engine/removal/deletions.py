@@ -190,5 +190,5 @@ class Deletions(Struct, frozen=True, dict=True):
     @cached_property
     def has_planned_teardown(self) -> bool:
         """Whether a teardown waits for --allow-teardown, and its driver reports a change digest."""
-        needed_options = (decision.grant for decision in self.record.decisions.values())
+        needed_options = (decision.needed_options for decision in self.record.decisions.values())
         return any(options.teardown and options.has_plan for options in needed_options if options is not None)

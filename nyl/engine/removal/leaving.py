@@ -27,7 +27,7 @@ from nyl.engine.rules.lifecycle import (
     is_tombstone,
     with_successor,
 )
-from nyl.engine.rules.requested_teardowns import TeardownIntent, with_teardown_request
+from nyl.engine.rules.requested_teardowns import TeardownOptions, with_teardown_request
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DeletionReason, DesiredUnit, LifecycleState
 
@@ -139,7 +139,7 @@ def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
     return frozenset(changed)
 
 
-def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: RecordedKinds) -> DesiredUnit:
+def with_request(ledger: Ledger, name: str, intent: TeardownOptions, kinds: RecordedKinds) -> DesiredUnit:
     """Return a unit's document with a *request*: the record that a person ran `nyl teardown`, with its options.
 
     If a unit that stays has the same resources, the document is marked as deleting, but gets no request.

@@ -88,7 +88,7 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     # If this teardown or a consumer's has started and is still waiting, that wait remains the row's stop.
     if row.cause is Cause.TEARDOWN_WAIT:
         return row
-    needed_options = decision.grant
+    needed_options = decision.needed_options
     needs_allow_teardown = needed_options is not None and needed_options.teardown
     if needs_allow_teardown:
         return replace(row, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=needed_options))

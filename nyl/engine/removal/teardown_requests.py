@@ -21,8 +21,8 @@ from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.declarations import policy_of
 from nyl.engine.rules.holds import DeclaredKinds, hold_unrecorded_unit
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import is_in_progress
-from nyl.engine.rules.requested_teardowns import TeardownIntent, owned_kinds, unknown_units
+from nyl.engine.rules.lifecycle import is_in_progress, owned_kinds
+from nyl.engine.rules.requested_teardowns import TeardownOptions, unknown_units
 from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DeletionIntent, DesiredUnit, Hold, TeardownRequested
@@ -41,7 +41,7 @@ def requested_units(ledger: Ledger, named: frozenset[str] | None) -> frozenset[s
 
 
 def apply_protections(
-    lifecycle: LifecycleWork, ledger: Ledger, environment: Environment, recorded: RecordedUnits, intent: TeardownIntent
+    lifecycle: LifecycleWork, ledger: Ledger, environment: Environment, recorded: RecordedUnits, intent: TeardownOptions
 ) -> None:
     """Make a teardown obey the protections that only the source declares. Raises NylError."""
     workspace = recorded.workspace
@@ -53,7 +53,7 @@ def apply_protections(
         lifecycle.disown(ledger.look_alikes)
 
 
-def request_teardown(lifecycle: LifecycleWork, ledger: Ledger, units: Set[str], intent: TeardownIntent) -> None:
+def request_teardown(lifecycle: LifecycleWork, ledger: Ledger, units: Set[str], intent: TeardownOptions) -> None:
     """Add a teardown request to the units' documents in the ledger. Raises NYL-TEARDOWN-UNSUPPORTED."""
     requested = lifecycle.record_requests(ledger, units & ledger.recorded.keys(), intent)
     for name, document in requested.items():

@@ -30,9 +30,9 @@ from nyl.engine.prepare.recorded_names import name_among
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.unit_versions import UnitVersions
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.ancestry import UnitVersion, missing_changes
+from nyl.engine.rules.ancestry import UnitVersion, has_own_change, missing_changes
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.spared_units import Relation, has_own_change, keeps_unit, removes_spared_unit
+from nyl.engine.rules.spared_units import Relation, keeps_unit, removes_spared_unit
 from nyl.git.history import is_known_ancestor, precedes, search_history
 from nyl.git.merges import combined_merge_bases
 from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity

@@ -27,8 +27,7 @@ from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.decision import Decision, DecisionStatus, blocked
 from nyl.engine.rules.former_units import former_units, without_recorded
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import mark_active
-from nyl.engine.rules.requested_teardowns import is_owned
+from nyl.engine.rules.lifecycle import is_owned, mark_active
 from nyl.project.units import is_forward_only
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import FormerUnit

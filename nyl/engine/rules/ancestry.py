@@ -90,6 +90,14 @@ def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
     return undone + [f"renames {new} back to {old}" for old, new in work.renames.items() if old in tip.kinds]
 
 
+def has_own_change(version: UnitVersion, bases: Sequence[UnitVersion]) -> bool:
+    """Return whether a branch has edited a unit: its spec or one of its files differs from every merge base."""
+    if all(version.spec != base.spec for base in bases):
+        return True
+    keys = {key for each in (version, *bases) for key in each.files}
+    return any(all(version.files.get(key) != base.files.get(key) for base in bases) for key in keys)
+
+
 def missing_changes(before: UnitVersion, after: UnitVersion, other: UnitVersion) -> tuple[str, ...]:
     """Return the files and fields that changed from `before` to `after`, but still have their old value in `other`.
 

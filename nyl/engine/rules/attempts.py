@@ -282,11 +282,15 @@ def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) ->
     return replace(document, attempts=attempts)
 
 
+def has_void_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    """Return whether the stored attempts do not count from the receipt in `observed`, or the unit was removed."""
+    receipt = observed.receipt if observed else None
+    return document.attempts is not None and _stored_attempts(document, receipt) is None
+
+
 def without_void_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Drop the stored attempts if they are void, as they are once the unit has succeeded again."""
-    receipt = observed.receipt if observed else None
-    is_void = document.attempts is not None and _stored_attempts(document, receipt) is None
-    return replace(document, attempts=None) if is_void else document
+    return replace(document, attempts=None) if has_void_attempts(document, observed) else document
 
 
 def without_attempts(document: DesiredUnit, observed: ObservedUnit) -> DesiredUnit:

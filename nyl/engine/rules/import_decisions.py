@@ -54,6 +54,11 @@ class ImportDecision(Struct, frozen=True):
     superseded: bool = False
     """Whether the unit's inputs have changed since the result was recorded."""
 
+    @property
+    def needs_uncertain_condition(self) -> bool:
+        """Whether the import must record that the unit is uncertain, because the dead run has not."""
+        return self.fate is ImportOutcome.UNCERTAIN and bool(self.reason)
+
 
 def decide_import(
     entry: DeadRunEntry, key: str | None, recorded: ObservedUnit | None, is_outdated: bool

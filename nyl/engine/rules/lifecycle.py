@@ -13,6 +13,7 @@ A unit's `lifecycle` is one of:
 See docs/operations/teardown.md. `rules.teardown` decides whether a teardown may start.
 """
 
+from collections.abc import Mapping
 from enum import Enum
 
 from msgspec import Struct
@@ -255,3 +256,26 @@ def mark_deleting(document: DesiredUnit, reason: DeletionReason, effect: Leaving
 def mark_active(document: DesiredUnit) -> DesiredUnit:
     """Mark a document as active, and clear its hold and the fields that only a leaving or retained unit has."""
     return replace(document, lifecycle=LifecycleState.ACTIVE, deletion=None, hold=None, twin=None, spared_since=None)
+
+
+def is_owned(document: DesiredUnit) -> bool:
+    """Return whether a document records the unit as one that the environment still declares."""
+    hold = document.hold
+    deletion = document.deletion
+    lifecycle_before_hold = hold.before if hold is not None else None
+    is_held_tombstone = lifecycle_before_hold is LifecycleState.RETAINED
+    if document.lifecycle is LifecycleState.RETAINED or is_held_tombstone:
+        return False
+    # The source has removed the unit, and only the hold delays its deletion.
+    delayed_change = hold.pending if hold is not None else None
+    if delayed_change is not None and delayed_change.deletion is DeletionReason.OMISSION:
+        return False
+    if deletion is None:
+        return True
+    # After `nyl teardown` of a declared unit, the next run creates it again (REPLACE), or it stays recorded as held.
+    return deletion.reason is DeletionReason.REPLACE or deletion.hold
+
+
+def owned_kinds(recorded: Mapping[str, DesiredUnit]) -> dict[str, Kind]:
+    """Derive the ownership set and its kinds from recorded documents."""
+    return {name: (doc.unit.api_version, doc.unit.kind) for name, doc in recorded.items() if is_owned(doc)}

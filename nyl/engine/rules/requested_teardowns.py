@@ -1,12 +1,14 @@
 """Record the request of `nyl teardown` in a unit's desired state.
 
-For `nyl teardown --unit db`, `with_teardown_request` gives `db` a `Deletion` with the person's name and reason. Later
-runs continue it without --allow-teardown, so the caller drops the requests that `rejected_teardowns` returns.
+For `nyl teardown --unit db`, `with_teardown_request` gives `db` a `Deletion` with the person's name and reason:
 
     Option             Deletion's reason   After the teardown
     --unit, declared   REPLACE             the next run creates the unit again, unless --hold is given
     --unit, removed    TEARDOWN            the unit is forgotten, unless --hold is given
     --all              DECOMMISSION        the units that are still declared are held
+
+Any later run carries out a recorded request, even without --allow-teardown. If the teardown of `db` is rejected now,
+it must not start unexpectedly once it is unblocked. So the caller drops the requests that `rejected_teardowns` lists.
 """
 
 from collections.abc import Iterable, Mapping, Set
@@ -15,7 +17,7 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.rules.lifecycle import Kind
+from nyl.engine.rules.lifecycle import is_owned
 from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus
 from nyl.state.model.documents import (
     Deletion,
@@ -28,16 +30,15 @@ from nyl.state.model.documents import (
 )
 
 _REJECTED = (
-    TeardownStatus.HAS_DEPENDENTS,
-    TeardownStatus.HAS_PRODUCERS,
-    TeardownStatus.UNREADY,
-    TeardownStatus.BROKEN,
+    TeardownStatus.HAS_DEPENDENTS,  # A unit that stays depends on it.
+    TeardownStatus.HAS_PRODUCERS,  # It keeps its resources, which use other units.
+    TeardownStatus.UNREADY,  # Its teardown would be incomplete.
+    TeardownStatus.BROKEN,  # It has an error, such as a missing driver.
 )
-"""The statuses for which a request from `nyl teardown` is not recorded."""
 _WAITS_FOR_CONSUMERS = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
 
 
-class TeardownIntent(Struct, frozen=True):
+class TeardownOptions(Struct, frozen=True):
     """The options of one `nyl teardown`. `everything` is --all, and `hold` is --hold."""
 
     requested: TeardownRequested
@@ -45,7 +46,7 @@ class TeardownIntent(Struct, frozen=True):
     hold: bool = False
 
 
-def with_teardown_request(document: DesiredUnit, options: TeardownIntent, effect: LeavingEffect) -> DesiredUnit:
+def with_teardown_request(document: DesiredUnit, options: TeardownOptions, effect: LeavingEffect) -> DesiredUnit:
     """Return the document with the teardown request. A held unit stays held.
 
     `effect` is what the unit's deletion policy asks for, which only `nyl teardown --all` obeys.
@@ -60,46 +61,19 @@ def with_teardown_request(document: DesiredUnit, options: TeardownIntent, effect
 def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterable[str] = ()) -> frozenset[str]:
     """Return the units whose teardown cannot start or was `denied` by a policy, and the units that wait for them.
 
-    Their requests must not be recorded, or a rejected teardown would start automatically once it is unblocked.
-
-    The units that wait for an UNREQUESTED unit are returned, but not that unit itself. It has no request to drop, and
-    stays marked as leaving so that nyl can forget it.
+    Suppose that `app` uses `db`, and that a commit has removed `app`, a script that never succeeded. nyl tears such a
+    unit down only on request, so its status is UNREQUESTED. `nyl teardown --unit db` would have to wait for `app`, so
+    the result has `db`. It lacks `app`, which has no request to drop and must stay marked as leaving.
     """
     unrequested = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
     cannot_start = {name for name, decision in decisions.items() if decision.status in _REJECTED}
     cannot_start.update(denied, unrequested)
+    awaited_consumers = {name: each.others for name, each in decisions.items() if each.status in _WAITS_FOR_CONSUMERS}
     while True:
-        waiting = {
-            name
-            for name, decision in decisions.items()
-            if decision.status in _WAITS_FOR_CONSUMERS and cannot_start.intersection(decision.others)
-        }
+        waiting = {name for name, consumers in awaited_consumers.items() if cannot_start.intersection(consumers)}
         if waiting <= cannot_start:
             return frozenset(cannot_start - unrequested)
         cannot_start |= waiting
-
-
-def is_owned(document: DesiredUnit) -> bool:
-    """Return whether a document records the unit as one that the environment still declares."""
-    hold = document.hold
-    deletion = document.deletion
-    lifecycle_before_hold = hold.before if hold is not None else None
-    is_held_tombstone = lifecycle_before_hold is LifecycleState.RETAINED
-    if document.lifecycle is LifecycleState.RETAINED or is_held_tombstone:
-        return False
-    # The source has removed the unit, and only the hold delays its deletion.
-    delayed_change = hold.pending if hold is not None else None
-    if delayed_change is not None and delayed_change.deletion is DeletionReason.OMISSION:
-        return False
-    if deletion is None:
-        return True
-    # After `nyl teardown` of a declared unit, the next run creates it again (REPLACE), or it stays recorded as held.
-    return deletion.reason is DeletionReason.REPLACE or deletion.hold
-
-
-def owned_kinds(recorded: Mapping[str, DesiredUnit]) -> dict[str, Kind]:
-    """Derive the ownership set and its kinds from recorded documents."""
-    return {name: (doc.unit.api_version, doc.unit.kind) for name, doc in recorded.items() if is_owned(doc)}
 
 
 def unknown_units(named: Set[str], recorded: Mapping[str, DesiredUnit]) -> tuple[str, ...]:
@@ -107,32 +81,34 @@ def unknown_units(named: Set[str], recorded: Mapping[str, DesiredUnit]) -> tuple
     return tuple(sorted(named - recorded.keys()))
 
 
-def _with_hold_only(document: DesiredUnit, options: TeardownIntent) -> DesiredUnit:
-    """Apply --hold or --all to a unit without a uid, which has nothing to tear down."""
+def _with_hold_only(document: DesiredUnit, options: TeardownOptions) -> DesiredUnit:
+    """Apply --hold or --all to a unit that has no uid, because it never ran or is already torn down."""
     if not (options.hold or options.everything) or document.lifecycle is LifecycleState.HELD:
         return document
     request = options.requested
     return replace(document, lifecycle=LifecycleState.HELD, hold=Hold(request.by, request.at, request.reason))
 
 
-def _requested_deletion(document: DesiredUnit, options: TeardownIntent, effect: LeavingEffect) -> Deletion:
+def _requested_deletion(document: DesiredUnit, options: TeardownOptions, effect: LeavingEffect) -> Deletion:
     previous = document.deletion
-    owned = is_owned(document)
+    is_declared = is_owned(document)
     kind_changed = previous is not None and previous.reason is DeletionReason.KIND_CHANGE
-    is_declared = owned or kind_changed  # After a kind change, the source still has a unit of this name.
-    had_hold = previous is not None and previous.hold
-    # `hold` keeps later runs from creating the unit again. --all sets it for every unit that is still declared.
-    hold = (options.everything and is_declared) or options.hold or had_hold
+    # After a kind change, this unit is no longer declared, but a new one has its name. --all must hold that one too.
+    would_be_recreated = is_declared or kind_changed
+    # `Deletion.hold` does not hold the unit now. It does so after the teardown, so that no run creates the unit again.
+    was_to_be_held = previous is not None and previous.hold
+    hold_afterwards = (options.everything and would_be_recreated) or options.hold or was_to_be_held
 
     if previous is not None and previous.intent is DeletionIntent.TEARDOWN:
-        return _with_repeated_request(previous, options.requested, hold=hold)
+        return _with_repeated_request(previous, options.requested, hold=hold_afterwards)
     keeps_resources = options.everything and effect is not LeavingEffect.TEARDOWN
     intent = DeletionIntent.RETAIN if keeps_resources else DeletionIntent.TEARDOWN
-    return Deletion(_deletion_reason(options, owned=owned), intent, requested=options.requested, hold=hold)
+    reason = _deletion_reason(options, is_declared=is_declared)
+    return Deletion(reason, intent, requested=options.requested, hold=hold_afterwards)
 
 
 def _with_repeated_request(deletion: Deletion, new: TeardownRequested, *, hold: bool) -> Deletion:
-    """Add a request to a deletion that is already a teardown. --confirm-removed counts from either request."""
+    """Add a request to a deletion that is already a teardown. --confirm-removed applies if either request has it."""
     first = deletion.requested
     adds_hold = hold and not deletion.hold
     # A hold takes its author and reason from the request, so a request that adds the hold replaces the first one.
@@ -141,7 +117,7 @@ def _with_repeated_request(deletion: Deletion, new: TeardownRequested, *, hold: 
     return replace(deletion, requested=replace(kept, confirm_removed=confirm_removed), hold=hold)
 
 
-def _deletion_reason(options: TeardownIntent, *, owned: bool) -> DeletionReason:
+def _deletion_reason(options: TeardownOptions, *, is_declared: bool) -> DeletionReason:
     if options.everything:
         return DeletionReason.DECOMMISSION
-    return DeletionReason.REPLACE if owned else DeletionReason.TEARDOWN
+    return DeletionReason.REPLACE if is_declared else DeletionReason.TEARDOWN

@@ -26,34 +26,36 @@ class RunOptions(Struct, frozen=True):
     plan: str | None = None
     """The file of a reviewed plan, which the run must not exceed."""
     shown: tuple[str, ...] = ()
-    """The files of plans that a person has seen. Any other destruction waits."""
+    """The files of plans that a person has seen. A destruction that none of them shows needs an approval."""
     is_preview: bool = False
-    """Whether the commit is a preview's. Only `nyl preview up` deploys a newer one."""
+    """Whether the commit is a preview's."""
     no_destroy: bool = False
 
 
 def with_run_options(
     diagnostics: Iterable[Diagnostic], environment: str, options: RunOptions
 ) -> tuple[Diagnostic, ...]:
-    """Add a run's options to the commands in the diagnostics' fixes."""
+    """Adapt the commands in the diagnostics' fixes to a run's options."""
     if options == RunOptions():
         return tuple(diagnostics)
     return tuple(
-        replace(each, fix=map_commands(each.fix, partial(_add_run_options, environment, options, each.unit)))
+        replace(each, fix=map_commands(each.fix, partial(_adapt_command, environment, options, each.unit)))
         for each in diagnostics
     )
 
 
 def repeating_command(environment: str, options: RunOptions) -> CommandLine:
-    """Return the reconcile that has a run's --source, --worktree and --no-destroy."""
+    """Return the reconcile that deploys a run's commit again, for all units. It keeps --no-destroy."""
     source = options.source and shlex.quote(options.source)
     return command("reconcile", environment, source=source, worktree=options.worktree, no_destroy=options.no_destroy)
 
 
-def _add_run_options(environment: str, options: RunOptions, unit: str | None, line: CommandLine) -> CommandLine:
-    """Add a run's options to one command in the fix for `unit`, if it plans or reconciles the same environment."""
+def _adapt_command(environment: str, options: RunOptions, unit: str | None, line: CommandLine) -> CommandLine:
+    """Adapt one command in the fix for `unit`, if it plans or reconciles the same environment."""
+    # `nyl plan --teardown` plans a `nyl teardown`, and already has the options of that command.
     if line.name not in ("plan", "reconcile") or line.environment != environment or line.has("teardown"):
         return line
+    # A reconcile would deploy the preview's recorded commit again. Only `nyl preview up` deploys a newer one.
     is_plain_reconcile = line.name == "reconcile" and not line.has("unit") and not line.has("reapply")
     if options.is_preview and is_plain_reconcile:
         return preview_command("up", environment).with_options(approve=line.values("approve"))
@@ -65,17 +67,18 @@ def _add_run_options(environment: str, options: RunOptions, unit: str | None, li
 
 def _add_limits(reconcile: CommandLine, options: RunOptions, unit: str | None) -> CommandLine:
     """Add a run's --unit, or its --leaving, --plan and --shown, to a reconcile in the fix for `unit`."""
-    # A reconcile with --unit or --leaving is already limited to what the report has shown. It may be meant to continue
-    # a unit that --plan or --shown has stopped, and those options would stop that unit again.
+    # `reconcile --unit db` stays as it is, because it is already limited. If --plan or --shown has stopped `db`, adding
+    # that option would only stop it again.
     if reconcile.has("unit") or reconcile.has("leaving"):
         return reconcile
+    # After a run with `--unit app --unit db`, `reconcile` in the fix for `db` becomes `reconcile --unit db`.
     if options.has_units:
         return reconcile.with_options(unit=unit)
-    # A command that approves a change or allows a teardown has `digests`. That command keeps --leaving,
-    # so that it deploys nothing else. Any other is meant to create or update a unit, which --leaving would prevent.
-    permits_waiting_change = bool(reconcile.digests)
+    # After a run with --leaving, `reconcile --allow-teardown` gets --leaving too, so that it deploys nothing else.
+    # A plain `reconcile` does not: it is suggested to create or update a unit, which --leaving would prevent.
+    approves_or_allows_teardown = bool(reconcile.digests)
     return reconcile.with_options(
-        leaving=options.leaving and permits_waiting_change,
+        leaving=options.leaving and approves_or_allows_teardown,
         plan=options.plan and shlex.quote(options.plan),
         shown=list(map(shlex.quote, options.shown)),
     )

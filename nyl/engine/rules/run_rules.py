@@ -1,10 +1,13 @@
 """Apply a run's options and approvals to a unit's decision.
 
 Suppose that `db` is current, and `nyl verify` has found drift. `permit` makes it ready, so that the run repairs the
-drift. If `db` is a script that is unsafe to repeat, it awaits approval instead. `permit` takes two steps:
+drift. If `db` is a script that is unsafe to repeat, it awaits approval instead.
 
-1. A current unit becomes ready for --reapply, after `nyl exec` (recorded as a `Repair`), or for a *drift repair*.
-2. A ready unit awaits approval if `_approval_requirement` finds a reason, and no --approve option covers it.
+A current unit runs again for one of three reasons, each of which sets a flag on its `Decision`:
+
+    forced     --reapply names it.
+    repaired   A person has changed it with `nyl exec`. The state calls that a `Repair`, but it is unrelated to drift.
+    drifted    It has drifted, and running it is a *drift repair*.
 
 See docs/guide/approvals.md and docs/operations/drift.md.
 """
@@ -77,7 +80,7 @@ class Candidate(Struct, frozen=True):
     key: str
     decision: Decision
     safe: bool
-    """Whether the unit is safe to repeat, which its driver reports as `RecoveryPolicy.CONVERGE`."""
+    """Whether the unit is safe to repeat, according to its driver."""
     drift: str | None
     """A description of the unit's drift, if any."""
     keyed: bool = False
@@ -91,7 +94,7 @@ class Candidate(Struct, frozen=True):
     repair: Repair | None = None
     """The `nyl exec` command that has changed the unit since its last execution, if any."""
     review: ReviewDecision = ReviewDecision()
-    """The effect of --plan, --no-destroy and similar options. They `stop` the unit, or `limit` what it may change."""
+    """Whether options such as --plan and --no-destroy `stop` the unit, or `limit` what it may change."""
     has_plan: bool = False
     """Whether its driver reports change digests."""
 
@@ -105,12 +108,14 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
     """Apply drift repair, --reapply and approval rules to a decision."""
     decision = candidate.decision
     if candidate.current:
-        reruns_without_approval = candidate.safe and candidate.policy is None and candidate.repair is None
         permitted = _permit_current(candidate, rules)
-        return replace(permitted, unsafe=not reruns_without_approval, restores=permitted.drifted or permitted.forced)
+        rerun_needs_approval = not candidate.safe or candidate.policy is not None or candidate.repair is not None
+        reverts_manual_changes = permitted.drifted or permitted.forced  # The driver is asked to do so.
+        return replace(permitted, unsafe=rerun_needs_approval, restores=reverts_manual_changes)
     if decision.status is not DecisionStatus.READY:
         return decision
-    # An inspection changes nothing, so only the execution that may follow it needs the approval.
+    # An uncertain unit's driver may first inspect what the interrupted execution did. That changes nothing, so it
+    # starts without approval. Only note whether the execution that may follow needs one.
     if decision.inspecting:
         needs_approval = candidate.policy is not None or _approval_requirement(candidate, rules, decision) is not None
         return replace(decision, unsafe=needs_approval)
@@ -118,18 +123,19 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
 
 
 def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
-    """Require approval for a unit that `nyl exec` has changed, and whose execution key is unknown."""
+    """Replace `permit` for a unit without an execution key, because its `fingerprint` command was skipped."""
     if repair is None or decision.status is not DecisionStatus.READY:
         return decision
-    stop = Stop(Cause.REPAIRED, repair_approval_reason(repair), GrantedOptions(approval=True, has_plan=True))
-    return _awaiting(decision, stop)
+    # After `nyl exec`, the unit needs an approval with a change digest, whatever its key is.
+    approval_with_digest = GrantedOptions(approval=True, has_plan=True)
+    return _awaiting(decision, Stop(Cause.REPAIRED, repair_approval_reason(repair), approval_with_digest))
 
 
 def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
-    """Make a current unit ready for --reapply, after `nyl exec`, or to repair its drift."""
     has_drift = candidate.drift is not None
     # The unit is resolved again after its execution, and --reapply must not then run it a second time.
-    if candidate.unit in rules.reapplied and not candidate.fresh:
+    ran_in_this_run = candidate.fresh
+    if candidate.unit in rules.reapplied and not ran_in_this_run:
         reason = f"forced with --reapply: {rules.reason}" if rules.reason else "forced with --reapply"
         forced = Decision(DecisionStatus.READY, reason, drifted=has_drift, forced=True)
         return _apply_approval(candidate, rules, forced)
@@ -146,14 +152,15 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     """Check the approval of a unit that has to run, and decide whether its execution also undoes drift."""
     decision = candidate.decision
     has_drift = candidate.drift is not None
-    # A drifted unit that is ready although its key has not changed is retrying a failed drift repair. Marking it as
-    # `drifted` makes the retry need the same approval as the first attempt.
-    retries_drift_repair = has_drift and candidate.keyed
+    inputs_are_unchanged = candidate.keyed
+    # If `db` is ready with unchanged inputs, its drift repair has failed. The retry is a drift repair too, and needs
+    # the same approval as the first attempt.
+    retries_drift_repair = has_drift and inputs_are_unchanged
     if retries_drift_repair:
         decision = replace(decision, drifted=True)
-    repairs_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
-    if repairs_drift or candidate.unit in rules.reapplied:
-        decision = replace(decision, restores=True)
+    undoes_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
+    if undoes_drift or candidate.unit in rules.reapplied:
+        decision = replace(decision, restores=True)  # Ask the driver to revert manual changes too.
     return _apply_approval(candidate, rules, decision)
 
 
@@ -161,8 +168,8 @@ def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
     """Run a current unit that has drifted, or report the drift if this run does not repair it."""
     details = "" if candidate.drift == DRIFT.text else f": {candidate.drift}"
     reason = Sentence(DRIFT, details)
-    drift_repair = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
-    needs_approval = drift_repair.stop is not None
+    rerun = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
+    needs_approval = rerun.stop is not None
     reapply_options = _options_for_unit(candidate, GrantedOptions(approval=needs_approval), reapply=True)
     # --unit excludes the repair. The receipt stays readable, so that the drift does not block a selected consumer.
     if rules.only is not None and candidate.unit not in rules.only:
@@ -170,8 +177,8 @@ def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
     if rules.drift_repair is DriftRepair.MANUAL:
         return drifted_decision(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), reapply_options)
     if not rules.repairs:
-        return replace(drift_repair, status=DecisionStatus.DRIFTED)
-    return drift_repair
+        return replace(rerun, status=DecisionStatus.DRIFTED)
+    return rerun
 
 
 def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
@@ -199,7 +206,6 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
 
 
 def _approval_requirement(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:
-    """Return why the unit requires approval, if it does."""
     # The execution could undo an operator's `nyl exec`. The approval must include the change digest.
     if candidate.repair is not None:
         return approval_stop(Cause.REPAIRED, repair_approval_reason(candidate.repair))
@@ -211,7 +217,7 @@ def _approval_requirement(candidate: Candidate, rules: RunRules, decision: Decis
     if rules.local and not candidate.current:
         return approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
     # The unit is unsafe to repeat. If its inputs are unchanged, as with --reapply or drift, running it could repeat a
-    # one-time script. `recovering` exempts an interrupted drift repair that `decide` has found safe to retry.
+    # one-time script. An interrupted drift repair is exempt if it was found safe to retry (`recovering`).
     runs_only_for_drift = decision.drifted and not decision.recovering
     if candidate.current or runs_only_for_drift:
         return approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
@@ -222,8 +228,8 @@ def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
     """Make a ready unit await approval, and record the options that would let it run."""
     if stop.lifted_by is not None:
         stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
-    # Consumers may read the outputs of a waiting unit that is `drifted`. If such a unit is not current, its last drift
-    # repair has failed. Clear the flag, so that its consumers wait too.
+    # While a first drift repair awaits approval, `drifted` tells consumers that they may still read the receipt. If the
+    # unit is not current, that repair has already failed, and its consumers must wait.
     if not candidate.current:
         decision = replace(decision, drifted=False)
     return _awaiting(decision, stop)

@@ -4,13 +4,12 @@ If a hotfix branched off before `cache` was added, it lacks `cache` but never re
 unit: it is retained instead of torn down, until `removes_spared_unit` finds a commit that does remove it.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from enum import Enum, auto
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Sentence, command
-from nyl.engine.rules.ancestry import UnitVersion
 
 
 class Relation(Enum):
@@ -48,14 +47,6 @@ def removes_spared_unit(relation: Relation, has_removed: Callable[[], bool]) -> 
     if relation is Relation.DIVERGED:
         return has_removed()
     return relation is Relation.CONTAINS
-
-
-def has_own_change(version: UnitVersion, bases: Sequence[UnitVersion]) -> bool:
-    """Return whether a branch has edited a unit: its spec or one of its files differs from every merge base."""
-    if all(version.spec != base.spec for base in bases):
-        return True
-    keys = {key for each in (version, *bases) for key in each.files}
-    return any(all(version.files.get(key) != base.files.get(key) for base in bases) for key in keys)
 
 
 def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Diagnostic:

@@ -24,8 +24,8 @@ class CommitResult(Struct, frozen=True):
 
     commit: str
     attestation: Attestation
-    position: int
-    """How far back in the environment's history it was recorded. An older result has a higher position."""
+    age: int
+    """How many commits back in the history of the environment's state it was recorded."""
 
     @property
     def failed(self) -> bool:
@@ -35,36 +35,36 @@ class CommitResult(Struct, frozen=True):
     @property
     def is_on_run_ref(self) -> bool:
         """Whether the result is only in a run's checkpoint, and not yet in the history."""
-        return self.position < 0
+        return self.age < 0
 
     def is_newer_than(self, other: "CommitResult") -> bool:
         """Return whether this result was recorded after another."""
-        return self.position < other.position
+        return self.age < other.age
 
 
 def standing_failure(
     commit: str,
     stored: Attestation | None,
-    settled_position: int | None,
+    settled_age: int | None,
     results: Iterable[CommitResult],
     contains: Contains,
     differ: Differ = lambda _a, _b: False,
 ) -> CommitResult | None:
-    """Return the `fail` that applies to a commit. `results` are those of one attestation in one stage, newest first.
+    """Return the `fail` that applies to a commit. `results` are one environment's, for one attestation, newest first.
 
-    Take a history A, B, C, where `commit` is C, and B has failed. If C was tested, its newest result decides. If not,
-    C inherits the failure of B, unless a commit between them has passed.
+    Take a history A, B, C, D, where `commit` is C, and B has failed. If C was tested, its newest result decides. If
+    not, C inherits the failure of B, unless a commit between them has passed.
 
-    `contains(x, y)` is whether commit y is in the history of x. If the stage has settled on C, `settled_position`
-    is how far back that was, and `stored` is the result that its state has for C. Otherwise both are None.
+    `contains(x, y)` is whether commit y is in the history of x. If the environment has settled on C, `settled_age` is
+    the age of that version, and `stored` is the result in its state. Otherwise both are None.
 
-    A result stays in the state until its unit runs again, so `stored` can be a pass that tested another commit. That
-    pass clears C in two cases:
+    A result stays in the state until its unit runs again, so C can keep a pass that tested another commit. That pass
+    clears C in two cases:
 
-    1. The commit that passed is not an ancestor of C. For example, a later commit D changed no unit and has passed, so
-       the test ran against what C deployed.
-    2. The pass is newer than the failure, and tested other inputs. For example, a rollback to A passes, and C then
-       reverts B. C runs nothing, so it keeps the pass of A.
+    1. The commit that passed is not an ancestor of C. For example, D changes no unit, and passes. Deploying C then runs
+       nothing, so C keeps the pass of D, which tested the same resources.
+    2. The pass is newer than the failure, and `differ` shows that it tested other inputs. For example, B fails, and a
+       rollback to A passes. C reverts B, so deploying it runs nothing, and C keeps the pass of A.
     """
     newest_by_commit: dict[str, CommitResult] = {}
     for result in results:
@@ -78,7 +78,7 @@ def standing_failure(
     failures = [result for result in newest_by_commit.values() if result.failed]
     stored_pass = next((result for result in passes if result.attestation == stored), None)
     for failure in failures[:_COMPARED_FAILURES]:
-        is_inherited = _inherits(commit, settled_position, failure, passes, contains)
+        is_inherited = _inherits(commit, settled_age, failure, passes, contains)
         if is_inherited and not _is_cleared_by(stored_pass, failure, differ):
             return failure
     return None
@@ -88,18 +88,19 @@ def _is_cleared_by(stored_pass: CommitResult | None, failure: CommitResult, diff
     """Check case 2 of `standing_failure`."""
     if stored_pass is None or not stored_pass.is_newer_than(failure):
         return False
-    # A test unit without `dependsOn` keeps its pass when the bad change returns, so the inputs must differ too.
+    # Suppose that C still has the bug of B. A test unit without `dependsOn` does not run for C, and keeps the pass of
+    # A anyway. But that unit had the same inputs when it failed and when it passed, so its pass does not count.
     return differ(stored_pass, failure)
 
 
 def _inherits(
-    commit: str, settled_position: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
+    commit: str, settled_age: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
 ) -> bool:
     """Return whether a commit follows a failed one, and contains no commit that has passed in between.
 
     It follows the failed commit if it descends from it, or if the two have diverged and it settled after the failure.
     """
-    failed_before_settling = settled_position is not None and failure.position >= settled_position  # higher is older
+    failed_before_settling = settled_age is not None and failure.age >= settled_age
     if contains(commit, failure.commit):
         later_passes = (each for each in passes if contains(each.commit, failure.commit))
     elif failed_before_settling and not contains(failure.commit, commit):
@@ -134,4 +135,4 @@ def open_results(commit: str, results: Iterable[CommitResult], contains: Contain
     open_failures = list(islice(unfixed, _COMPARED_FAILURES))
     if not open_failures:
         return []
-    return sorted([*open_failures, last_pass], key=lambda result: result.position)
+    return sorted([*open_failures, last_pass], key=lambda result: result.age)

@@ -1,32 +1,32 @@
-"""Import the results of dead runs into a new run, and warn about those that no longer apply.
+"""Import the results of dead runs into a new run.
 
 Suppose that a run is killed after it has deployed `db`, and while it executes `app`. Its run ref has a checkpoint for
 `db`, and only a start record for `app`. The next run imports the receipt of `db`, and marks `app` as uncertain.
 
-1. `take_over` creates a `Takeover`, with a `DeadRunEntry` for each unit in each dead run.
-2. The new run calls `Takeover.import_result` for each unit. `decide_import` chooses the outcome (`fate`), from which
-   `import_result` builds the unit's desired and observed records.
+An *entry* is what one dead run has recorded for one unit. `Takeover.import_result` asks `decide_import` for the outcome
+of a unit's newest entry, and returns the documents to store:
 
-A result may no longer apply, for these reasons:
+    Outcome                                                     Documents
+    IMPORTED, REMOVED, or any other that the run recorded       the entry's desired document and checkpoint
+    UNCERTAIN, and the run did not record that itself           the entry's desired document, and a new condition
+    DROPPED: the result does not apply, and had no effects      none, unless the run created the unit
 
-    superseded   The unit's inputs have changed. A receipt is dropped, or makes the unit uncertain if it had effects.
-    outdated     The state has a newer change to the unit than the dead run read. The result is not applied.
-    late         It is outdated, and that change made the unit uncertain. It is kept for `nyl recover --accept`.
+An entry is *outdated* if the state has a newer change to the unit than the dead run read. It is then not applied. If
+that change made the unit uncertain, the outcome is LATE, and `nyl recover --accept` can still adopt the result.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct, field
 
 from nyl.core.clock import Instant
-from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.sentences import REASON, Sentence, command
+from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import with_attempts, without_start, without_void_attempts
+from nyl.engine.rules.attempts import has_void_attempts, with_attempts, without_start
 from nyl.engine.rules.dead_run_entries import DeadRunEntry, inherited_entries
 from nyl.engine.rules.exec_repairs import repair_of
 from nyl.engine.rules.import_decisions import ImportDecision, ImportOutcome, decide_import
+from nyl.engine.rules.import_warnings import late_warning, superseded_warning
 from nyl.state.model.coordination import Break, Checkpoint
 from nyl.state.model.documents import (
     Condition,
@@ -39,9 +39,6 @@ from nyl.state.model.documents import (
     Work,
 )
 from nyl.state.model.snapshot import RunRef, StateSnapshot
-
-_OUTCOMES_WITHOUT_RESULT = frozenset({ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED})
-"""After these, an uncertain unit stays uncertain, so an earlier run's late result may still help the operator."""
 
 
 class ImportedDocuments(Struct, frozen=True):
@@ -56,7 +53,6 @@ class Takeover(Struct, dict=True):
 
     environment: str = ""
     at: Instant | None = None
-    """The time of the takeover."""
     runs: Mapping[str, RunRef] = {}
     """The dead runs."""
     breaks: tuple[Break, ...] = ()
@@ -68,7 +64,7 @@ class Takeover(Struct, dict=True):
     imported: set[str] = field(default_factory=set)
     """Units whose receipt comes from a dead run."""
     recovered: set[str] = field(default_factory=set)
-    """Units that a dead run left uncertain, even if a later one finished them. Reports list them as `recovered`."""
+    """The units that reports list as `recovered`: a dead run left them uncertain, even if a later one finished them."""
     removed: set[str] = field(default_factory=set)
     """Units whose teardown a dead run completed."""
     incomplete: dict[str, str] = {}
@@ -111,16 +107,17 @@ class Takeover(Struct, dict=True):
         observed = snapshot.observed.get(unit)
         is_outdated = self._is_outdated(newest)
         decision = decide_import(newest, key, observed, is_outdated=is_outdated)
+        outcome = decision.fate
         self._note_for_report(newest, decision)
-        if decision.fate in _OUTCOMES_WITHOUT_RESULT:
+        # If the newest entry has no usable result, an earlier run's late one may still help the operator.
+        if outcome in (ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED):
             self._warn_about_late_results(earlier, key, observed)
         # An outdated entry is ignored, with one exception: if it is from a --local run and contradicts the result on
         # the remote, nyl cannot tell which of the two describes the resources, so the unit becomes UNCERTAIN.
-        if is_outdated and decision.fate is not ImportOutcome.UNCERTAIN:
+        if is_outdated and outcome is not ImportOutcome.UNCERTAIN:
             return None
 
         desired = snapshot.desired.get(unit)
-        # `entry` is the newest one, but with an earlier entry's spec if its execution failed before its first effect.
         up_to_date = [each for each in entries if not self._is_outdated(each)]
         entry = _entry_to_import(up_to_date or entries, desired, observed)
         documents: ImportedDocuments | None
@@ -131,7 +128,7 @@ class Takeover(Struct, dict=True):
         if documents is None:
             return None
         self.touched.add(unit)
-        if entry.approval is not None and decision.fate is not ImportOutcome.DROPPED:
+        if entry.approval is not None and outcome is not ImportOutcome.DROPPED:
             self.approvals[unit] = entry.approval
         return documents
 
@@ -140,21 +137,22 @@ class Takeover(Struct, dict=True):
 
     def _note_for_report(self, entry: DeadRunEntry, decision: ImportDecision) -> None:
         unit = entry.unit
+        outcome = decision.fate
         was_interrupted = unit in self._unfinished and not self._is_outdated(entry)
-        if decision.fate is ImportOutcome.UNCERTAIN or was_interrupted:
+        if outcome is ImportOutcome.UNCERTAIN or was_interrupted:
             self.recovered.add(unit)
-        if decision.fate is ImportOutcome.IMPORTED:
+        if outcome is ImportOutcome.IMPORTED:
             self.imported.add(unit)
-        if decision.fate is ImportOutcome.REMOVED:
+        if outcome is ImportOutcome.REMOVED:
             self.removed.add(unit)
             if entry.checkpoint is not None and entry.checkpoint.incomplete:
                 self.incomplete[unit] = entry.checkpoint.incomplete
             if entry.checkpoint is not None and entry.checkpoint.confirmed:
                 self.confirmed[unit] = entry.checkpoint.confirmed
-        if decision.superseded:
-            self.warnings.append(_superseded_warning(self.environment, entry, decision))
-        if decision.fate is ImportOutcome.LATE:
-            self.warnings.append(_late_warning(self.environment, entry))
+        if decision.superseded:  # The unit's inputs have changed since the dead run.
+            self.warnings.append(superseded_warning(self.environment, entry, decision))
+        if outcome is ImportOutcome.LATE:
+            self.warnings.append(late_warning(self.environment, entry))
 
     def _warn_about_late_results(
         self, earlier: Iterable[DeadRunEntry], key: str | None, observed: ObservedUnit | None
@@ -162,7 +160,7 @@ class Takeover(Struct, dict=True):
         for entry in earlier:
             decision = decide_import(entry, key, observed, is_outdated=self._is_outdated(entry))
             if decision.fate is ImportOutcome.LATE:
-                self.warnings.append(_late_warning(self.environment, entry))
+                self.warnings.append(late_warning(self.environment, entry))
 
     def _imported_documents(
         self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, observed: ObservedUnit | None
@@ -172,8 +170,7 @@ class Takeover(Struct, dict=True):
             # If the dead run created the unit, import its document anyway, so that the unit keeps its uid.
             is_new = desired is None or desired.unit.uid is None
             return ImportedDocuments(document) if is_new and document is not None else None
-        if decision.fate is ImportOutcome.UNCERTAIN and decision.reason:
-            # A `reason` means that the import, and not the dead run, found the unit uncertain. Record that now.
+        if decision.needs_uncertain_condition:
             if document is not None:
                 document = _with_attempts_since_stored_receipt(document, desired, observed)
             return ImportedDocuments(document, self._uncertain_checkpoint(entry, decision.reason, observed))
@@ -252,12 +249,11 @@ def _with_attempts_since_stored_receipt(
     Suppose that dead run A deployed the unit, and dead run B was interrupted in its next execution. B's start record
     counts from A's receipt. But the uncertain unit keeps the older receipt in the state, so the record is rebuilt.
     """
-    # `without_void_attempts` clears the attempts if they do not count from the receipt in `observed`.
-    counts_from_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
-    return with_attempts(document, desired, observed) if counts_from_other_receipt else document
+    return with_attempts(document, desired, observed) if has_void_attempts(document, observed) else document
 
 
 def _with_stored_hold(document: DesiredUnit | None, desired: DesiredUnit | None) -> DesiredUnit | None:
+    """Keep a held unit as frozen as the state has it: a dead run must not change its hold or its deletion."""
     if document is None or desired is None or desired.lifecycle is not LifecycleState.HELD:
         return document
     return replace(document, lifecycle=LifecycleState.HELD, hold=desired.hold, deletion=desired.deletion)
@@ -267,64 +263,3 @@ def _identity(entry: DeadRunEntry, observed: ObservedUnit | None) -> UnitIdentit
     if entry.document is not None:
         return entry.document.unit
     return observed.unit if observed else None
-
-
-def _superseded_warning(environment: str, entry: DeadRunEntry, decision: ImportDecision) -> Diagnostic:
-    uncertain = decision.fate is ImportOutcome.UNCERTAIN
-    outcome = "the execution had effects, so the unit is uncertain" if uncertain else "the result no longer applies"
-    fix = "no action is needed; the unit runs with its current inputs"
-    accept = command("recover", environment, unit=entry.unit, accept=entry.run, reason=REASON)
-    if uncertain and entry.is_local:
-        fix = Sentence("merge the commit that the local run deployed, then adopt its result with ", accept)
-    elif uncertain:
-        fix = Sentence(
-            "check the execution's effects; a unit whose recovery policy converges reruns automatically, otherwise "
-            "adopt the result with ",
-            accept,
-            ", or use --retry instead of --accept to run it again",
-        )
-    return Diagnostic(
-        Code.RUN_SUPERSEDED,
-        f"run {entry.run} recorded a result for unit {entry.unit} with inputs that have since changed; {outcome}",
-        fix,
-        Severity.WARNING,
-        environment,
-        entry.unit,
-    )
-
-
-def _late_warning(environment: str, entry: DeadRunEntry) -> Diagnostic:
-    fix = Sentence("allow a retry with ", command("recover", environment, unit=entry.unit, retry=True, reason=REASON))
-    if entry.is_receipt:
-        accept = command("recover", environment, unit=entry.unit, accept=entry.run, reason=REASON)
-        fix = Sentence("accept its result with ", accept, ", or ", fix)
-    what = "teardown" if entry.work is Work.TEARDOWN else "execution"
-    return Diagnostic(
-        Code.RUN_LATE_CHECKPOINT,
-        f"run {entry.run} recorded {_describe_result(entry)} of unit {entry.unit} after the unit was marked "
-        "uncertain; it is kept as evidence and is not applied automatically",
-        Sentence(f"check the effects of the {what}, then ", fix),
-        Severity.WARNING,
-        environment,
-        entry.unit,
-    )
-
-
-def _describe_result(entry: DeadRunEntry) -> str:
-    if entry.is_receipt:
-        return "a successful execution"
-    if entry.checkpoint is not None and entry.checkpoint.observed.condition is not None:
-        return "a failure"
-    return "the removal" if entry.checkpoint is not None and entry.checkpoint.removed else "an unfinished teardown"
-
-
-def describe_breaks(breaks: Collection[Break]) -> dict[str, object]:
-    """Build a summary's `leaseBroken` field: the last break, with previous ones under `earlier`."""
-    if not breaks:
-        return {}
-    *earlier, last = (_describe_break(lease_break) for lease_break in breaks)
-    return {"leaseBroken": {**last, "earlier": earlier} if earlier else last}
-
-
-def _describe_break(lease_break: Break) -> dict[str, object]:
-    return {"at": lease_break.at.iso(), "by": lease_break.by, "reason": lease_break.reason}

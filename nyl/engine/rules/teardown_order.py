@@ -39,7 +39,7 @@ class LeavingGraph:
     def __init__(self, producers: ProducersByUnit, leaving: Set[str]) -> None:
         self.leaving = set(leaving)
         self.consumers = dependents_of(producers)
-        # `waits_for` uses `producers` only to find cycles. If there are none, an empty mapping saves that search.
+        # `waits_for` searches this mapping for the units in a cycle. Without cycles, an empty one saves that search.
         self._cyclic_producers = producers if cycle_of(producers) else {}
         self._awaited: dict[str, set[str]] = {}  # unit -> the consumers that it waits for
         self._waiters: dict[str, set[str]] = {}  # the inverse
@@ -55,8 +55,7 @@ class LeavingGraph:
     def complete(self, unit: str, *, removed: bool) -> list[str]:
         """Record that a unit was removed or retained, and return the units that waited only for it."""
         self.leaving.discard(unit)
-        # A retained unit still connects its consumers to its producers.
-        if removed:
+        if removed:  # Unlike a retained unit, it no longer connects its consumers to its producers.
             self.consumers[unit] = set()
         waiters = sorted(self._waiters.pop(unit, ()))
         for waiter in waiters:
@@ -83,6 +82,7 @@ def waits_for(
         queue += unseen - leaving
     if not found:
         return frozenset()
+    # A consumer that is also a direct or indirect producer of `unit` is in a cycle with it.
     return frozenset(found - reachable(unit, lambda name: producers.get(name, ())))
 
 

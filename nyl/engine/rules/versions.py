@@ -7,7 +7,7 @@ Suppose that commit B goes from dev through staging to prod, and staging then ro
 2. `rejecting_rollback` finds B in that summary, until B is promoted to staging again.
 3. `is_overridden` finds the rejections that a person has accepted in a promotion, also those for a failed test.
 
-The last functions compare two versions (`goes_back`, `reverts`) and find the soak time.
+`goes_back` decides whether a version is older, and `reverts` whether it is undone. `soak_periods` finds its soak time.
 """
 
 import hashlib
@@ -25,7 +25,7 @@ Contains = Callable[[str, str], bool | None]
 """Returns whether the first commit is or descends from the second. None, for missing history, is treated as False."""
 
 Change = tuple[object, object, object]
-"""A file or setting, and its content before and after a change. For a file, that may be only the changed lines."""
+"""A file or setting, and its content before and after. One hunk of a diff is `(file, "size = 1", "size = 2")`."""
 
 
 class FailedAttestation(Struct, frozen=True):
@@ -182,7 +182,8 @@ def changes(before: Mapping[object, object], after: Mapping[object, object]) -> 
 
 def reverts(earlier: Set[Change], later: Set[Change]) -> bool:
     """Return whether a later change is the inverse of an earlier one."""
-    # Moving a line both removes and adds it. So if `later` has the earlier change and its inverse, it reverts nothing.
+    # Moving a line gives two hunks, `(file, line, "")` and `(file, "", line)`. So if `later` has both the earlier
+    # change and its inverse, it reverts nothing.
     return any((key, after, before) in later and (key, before, after) not in later for key, before, after in earlier)
 
 

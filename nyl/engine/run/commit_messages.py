@@ -6,7 +6,7 @@ trailers   the operation, the run's ID, the source commit and others, one per li
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from msgspec import Struct
@@ -15,6 +15,7 @@ import nyl
 from nyl.core.clock import Instant
 from nyl.engine.model.results import AttestationStatus, Result, UnitReport
 from nyl.state.model import commit_message
+from nyl.state.model.coordination import Break
 
 _RESULTS_WITH_REASON = (
     Result.FAILED,
@@ -95,3 +96,15 @@ def format_headline(operation: str, environment: str, counts: str) -> str:
     if not counts:
         return f"nyl: {operation} {environment}"
     return f"nyl: {operation} {environment} ({counts})"
+
+
+def describe_breaks(breaks: Collection[Break]) -> dict[str, object]:
+    """Build a summary's `leaseBroken` field: the last break, with previous ones under `earlier`."""
+    if not breaks:
+        return {}
+    *earlier, last = (_describe_break(lease_break) for lease_break in breaks)
+    return {"leaseBroken": {**last, "earlier": earlier} if earlier else last}
+
+
+def _describe_break(lease_break: Break) -> dict[str, object]:
+    return {"at": lease_break.at.iso(), "by": lease_break.by, "reason": lease_break.reason}

@@ -45,8 +45,8 @@ class EarlyEnd(Struct, frozen=True):
     outcome: RunOutcome
     unrecorded: frozenset[str] = frozenset()
     """The units whose results could not be pushed."""
-    error: NylError | None = None
-    """The error from releasing the lease, if that failed too. The error that stopped the run is `cause`."""
+    release_error: NylError | None = None
+    """The error from releasing the lease, if that failed too."""
     saved: SavedCopy | None = None
     """The local copy of a run that could not push. If it has no `files`, its `content` is printed instead."""
     continuation: CommandLine | None = None
@@ -71,18 +71,18 @@ class EarlyEnd(Struct, frozen=True):
         unit_results = self.outcome.ended
         if unit_results:
             causes = tuple(map(self._with_run_ref, causes))
-        # The run is saved locally if its last push failed, and that push would have released the lease.
+        # All results were pushed, so a saved copy means that only the final push failed, which releases the lease.
         if self.saved is not None and self.saved.files:
             fix = Sentence("the lease may still be held; to release it, ", self._recover_advice)
             causes = tuple(replace(cause, fix=Sentence(cause.fix, "; ", fix)) for cause in causes)
         return (*causes, *self._release_problems(causes))
 
     def _release_problems(self, causes: Iterable[Diagnostic]) -> list[Diagnostic]:
-        if self.error is None:
+        if self.release_error is None:
             return []
         # An outage that stopped the run also fails the release, and must not be reported twice.
         reported = {cause.code for cause in causes}
-        return [problem for problem in self.error.diagnostics if problem.code not in reported]
+        return [problem for problem in self.release_error.diagnostics if problem.code not in reported]
 
     @property
     def _unrecorded_results_error(self) -> NylError:

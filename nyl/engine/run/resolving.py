@@ -82,10 +82,10 @@ def resolve_environment(
     _check_and_mark_leaving(workspace, prepared, lifecycle, ledger, forks, rename_history)
 
     # 3. Resolve the declared units. Creating the resolver does that.
-    if own is None:
-        own = own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
+    evaluator = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
-        own.inputs.evaluate_ahead(units.values(), invocation.slot_count)  # Run the fingerprints concurrently.
+        evaluator.inputs.evaluate_ahead(units.values(), invocation.slot_count)  # Run the fingerprints concurrently.
+    # These facts can keep a declared unit from running, as when a newer commit has already deployed it.
     source = SourceFacts(
         commit=prepared.source.commit,
         is_older=forks.is_older,
@@ -95,23 +95,22 @@ def resolve_environment(
         would_store_document=partial(would_store_document, prepared, ledger),
     )
     resolver = Resolver(
-        units,
-        prepared.order,
-        own.inputs,
-        foreign_producers,
-        ledger,
+        units=units,
+        order=prepared.order,
+        inputs=evaluator.inputs,  # returns a unit's files and fingerprint
+        complete=evaluator.complete,  # lets the driver complete a spec, for example by rendering a chart
+        promotions=evaluator.promotions,
+        foreign=foreign_producers,
+        ledger=ledger,
         # In a preview, failed and uncertain units run again without `nyl recover`.
-        replace(rules, retries=prepared.environment.is_preview),
-        own.complete,
-        promotions=own.promotions,
+        rules=replace(rules, retries=prepared.environment.is_preview),
         source=source,
-        rotated=rotations.redeployed_keys if rotations else None,
+        rotated=rotations.redeployed_keys if rotations else None,  # returns the changed secrets that make a unit run
     )
 
     # 4. Tell the lifecycle how to check later whether a teardown must wait. It waits if a declared unit depends on the
     # leaving one, if a unit's files name its directory or resources, or if Terragrunt excludes it.
-    is_dry_run = lifecycle.run is None  # A plan or a status has no function that runs teardowns.
-    producers = partial(_declared_producers, prepared, resolver, is_dry_run=is_dry_run)
+    producers = partial(_declared_producers, prepared, resolver, is_dry_run=lifecycle.is_dry_run)
     lifecycle.use_declarations(producers, partial(declared_readers, workspace, prepared))
     commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
     lifecycle.obey_exclusions(workspace, prepared.environment, commits)
@@ -137,12 +136,12 @@ def _check_and_mark_leaving(
     forks: Forks,
     rename_history: RenameHistory,
 ) -> None:
-    # `check_removals` searches the history, as a unit may be missing by accident or its last declaration may have
-    # Retain. It updates the deletion policies in the ledger, and returns warnings about the units that it spares.
-    # A preview's branch is routinely rewritten, so its history proves nothing, and the recorded policies apply.
+    # `cache` may be missing by accident, or its last declaration may have Retain. `check_removals` finds that in the
+    # history, and updates the deletion policy in the ledger. It is skipped in a run with --unit, which deletes nothing,
+    # and in a preview, whose branch is routinely rewritten.
     if lifecycle.deletes and not prepared.environment.is_preview:
-        lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
-    # Tearing down a renamed or copied unit would destroy the resources of its successor, or "twin".
+        lifecycle.set_removal_warnings(check_removals(prepared, ledger, workspace, forks))
+    # Tearing down a renamed or copied unit would destroy the resources of the new unit, its "twin".
     record_twins(workspace, prepared, ledger, rename_history)
     lifecycle.mark_leaving(ledger)
 
@@ -163,8 +162,8 @@ def _excluded_units(prepared: PreparedEnvironment) -> dict[str, str]:
             continue
         settings[name] = inputs.exclusion.setting
         if inputs.exclusion.includes_dependencies:
-            producers_in_environment = prepared.units[name].required - prepared.units[name].foreign
-            for producer in producers_in_environment:
+            # `required` omits the producers that nyl has only inferred. `foreign` ones are in other environments.
+            for producer in prepared.units[name].required - prepared.units[name].foreign:
                 settings.setdefault(producer.unit, inputs.exclusion.setting)
     return settings
 
@@ -175,12 +174,12 @@ def _declared_producers(prepared: PreparedEnvironment, resolver: Resolver, *, is
     For example, once `app` has run without its reference to `cache`, it no longer stops the teardown of `cache`. A dry
     run assumes that the pending executions succeed.
     """
-    needs = {}
+    producers = {}
     for name, resolution in resolver.resolutions.items():
         # The run will not deploy this unit, so the unit may still use its recorded producers.
         if resolution.is_skipped or resolution.status in _WAITS_FOR_OPERATOR:
             continue
         has_current_receipt = resolution.decision.readable
         if is_dry_run or has_current_receipt:
-            needs[name] = prepared.units[name].needs
-    return needs
+            producers[name] = prepared.units[name].needs  # all of its producers in this environment
+    return producers

@@ -1,18 +1,14 @@
 """Run one environment under its lease, for `nyl reconcile` and `nyl teardown`.
 
 Suppose that a commit changes `db` and removes `cache`. `Run.report` takes the lease, executes `db`, tears `cache` down,
-and returns the environment's *section* of the command's report. The run ends in one of three ways:
+writes a transition commit, and returns the environment's *section* of the command's report.
 
-| Case | The results are | Method |
-| --- | --- | --- |
-| Normally | In a transition commit | `_commit` |
-| It is cancelled, or cannot write | On its run ref, for the next run to import | `_finish_without_transition` |
-| It has no work, and takes no lease | Unchanged | `_report_if_unchanged` |
+If the run is cancelled or cannot write that commit, it *ends early*. Its results then stay on its run ref, for the next
+run to import.
 """
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
 from itertools import chain
 from typing import Protocol
 
@@ -38,18 +34,19 @@ from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.rules.teardown import TeardownStatus
 from nyl.engine.run.commit_messages import RunDescription, headline, summary, trailers
 from nyl.engine.run.early_end import end_early
-from nyl.engine.run.transaction import Transaction, decide_and_write
+from nyl.engine.run.transaction import ATTEMPTS, Transaction, moved_too_often
 from nyl.state.leasing.release import Released
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import Hold
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
+from nyl.state.storage.push import StateMoved
 from nyl.units.log_files import UnitLogs
 
 _NO_COMMITS = Landed(desired=None, observed=None)
 
 
 class RunConclusion(Protocol):
-    """A run's result, as a state transition and as a report."""
+    """A finished run, which a subclass of `Run` can present as a state transition and as a report."""
 
     @property
     def consumption(self) -> Consumption:
@@ -92,57 +89,53 @@ class Run(ABC):
         self._workspace = invocation.workspace
         self._name = recorded.environment
         self._recorded = recorded
-        # Every run imports dead runs, and needs a run ref for its checkpoints.
+        # The transaction describes the lease to take. A run imports dead runs, and needs a run ref for its checkpoints.
         self._transaction = replace(transaction, imports=True, keeps_run_ref=True)
         self._fail_fast = request.fail_fast
-        self._logs: UnitLogs | None = None
-        if request.unit_log_dir is not None:
-            self._logs = UnitLogs(request.unit_log_dir)
-        self._outcome = RunOutcome()
+        self._logs = None if request.unit_log_dir is None else UnitLogs(request.unit_log_dir)
+        self._outcome = RunOutcome()  # The scheduler records here which units ended, and why the run stopped.
         self._warnings: list[Diagnostic] = []
         self._continuation = _preview_continuation(self._workspace, self._name)
         self.ended_early: NylError | None = None
         """The error that prevented the transition commit, or None."""
 
     def report(self) -> EnvironmentReport:
-        """Perform the whole run, and return its section. Raises NylError if it fails before its first unit starts.
-
-        If another writer changes the state before the results are written, the run keeps its results, reads the state
-        again, and does any work that remains. After too many such conflicts, it gives up and ends early.
-        """
-        # 1. Take the environment's lease.
+        """Perform the whole run, and return its section. Raises NylError if it fails before its first unit starts."""
         with (
-            self._transaction.lease() as session,
+            self._transaction.lease() as session,  # The session reads and writes the state while it holds the lease.
             open_executor(self._invocation, self._recorded, self._logs) as executor,
         ):
             # Policies also come from the default branch. Load them now, because taking the lease has fetched it.
             self._invocation.load_policies()
-            # 2. Resolve every unit: compare it with its receipt, and decide whether it runs.
-            initial = session.snapshot
-            facts = self._resolve(initial, executor)
-            scheduler = self._scheduler(session, facts)
-            self._outcome = scheduler.outcome
+            return self._section(self._run_and_commit(session, executor), executor)
 
-            def run_units(snapshot: StateSnapshot) -> RunConclusion:
-                if snapshot is not initial:
-                    # The last attempt to write conflicted with another writer, whose change must not be overwritten.
-                    self._rebase(snapshot)
-                # 3. Execute the ready units in parallel and checkpoint each result.
-                # 4. Resolve the consumers of each result, until no unit is ready.
-                self._execute(scheduler, executor)
-                # 5. Tear down, retain or release units, consumers first.
-                for agenda in self._teardowns():
-                    scheduler.run(agenda)
-                return self._conclude()
+    def _run_and_commit(self, session: Session, executor: UnitExecutor) -> _Finished:
+        """Resolve, execute and tear down the units, and write the results.
 
-            # `decide_and_write` calls `run_units` for steps 3 to 5, and passes its conclusion to `write` for step 6.
-            # 6. Write one transition commit per state ref, then release the lease.
-            write = partial(self._commit, session, facts, executor)
-            give_up = partial(self._finish_without_transition, session)
-            finished = decide_and_write(session, decide=run_units, write=write, give_up=give_up)
-            return self._section(finished, executor)
+        If another writer changes the state first, its change must not be overwritten. The run then keeps its results,
+        resolves against the newer state, and does any work that remains.
+        """
+        initial_state = session.snapshot
+        facts = self._resolve(initial_state, executor)
+        scheduler = self._scheduler(session, facts)
+        self._outcome = scheduler.outcome
+        for _ in range(ATTEMPTS):
+            state = session.snapshot  # After a conflict, the session has read the state again.
+            if state is not initial_state:
+                self._rebase(state)
+            self._execute(scheduler, executor)
+            for agenda in self._teardowns():
+                scheduler.run(agenda)
+            conclusion = self._conclude()
+            try:
+                return self._commit(session, facts, executor, conclusion)
+            except StateMoved:
+                continue
+        error = moved_too_often(session.snapshot.environment, ATTEMPTS)
+        return self._end_early(session, conclusion, error)
 
     def _execute(self, scheduler: Scheduler, executor: UnitExecutor) -> None:
+        """Execute the ready units in parallel, and then the consumers that they unblock, until no unit is ready."""
         while True:
             for agenda in self._executions(executor):
                 scheduler.run(agenda)
@@ -178,7 +171,7 @@ class Run(ABC):
 
     @abstractmethod
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
-        """Import dead runs, decide on each unit and apply --approve. Called once, before the other steps."""
+        """Import dead runs, decide on each unit and apply --approve. Return the run's ID, operation and commit."""
 
     @abstractmethod
     def _rebase(self, snapshot: StateSnapshot) -> None:
@@ -206,16 +199,16 @@ class Run(ABC):
     def _record_fail_fast_cause(
         self, lifecycle: LifecycleWork, awaiting: Iterable[str] = (), ready: Iterable[str] = ()
     ) -> None:
-        """With --fail-fast, record the unit whose missing approval kept others from starting.
+        """With --fail-fast, a missing approval stops the run as a failure does. Record that unit for the report.
 
-        Subclasses call this after the units have run, so that the report can name that unit. They pass the executions
-        that are `awaiting` approval or `ready`, and `lifecycle` adds the teardowns.
+        Subclasses call this after the units have run. They pass the executions that are `awaiting` approval or `ready`,
+        and `lifecycle` adds the teardowns.
         """
         if not self._fail_fast:
             return
         all_awaiting = (*awaiting, *lifecycle.status(TeardownStatus.UNAPPROVED))
         all_ready = (*ready, *lifecycle.status(TeardownStatus.READY))
-        stop_at_wait(self._outcome, all_awaiting, all_ready)
+        blame_missing_approval(self._outcome, all_awaiting, all_ready)
 
     def _scheduler(self, session: Session, facts: RunFacts) -> Scheduler:
         return Scheduler(
@@ -236,7 +229,7 @@ class Run(ABC):
         """Write the transition and release the lease. Raises StateMoved if another writer came first."""
         # The results of a stopped run stay on its run ref, and the next run imports them.
         if self._outcome.cancelled or self._outcome.interruption is not None:
-            return self._finish_without_transition(session, conclusion, self._outcome.interruption)
+            return self._end_early(session, conclusion, self._outcome.interruption)
         clock = self._workspace.clock
         runner = runner_name(self._workspace.environ)
         try:
@@ -246,7 +239,7 @@ class Run(ABC):
             released = _release_lease(session, run, clock, conclusion.consumption, conclusion.unit_kinds)
         except NylError as error:
             # Raising the error would drop the report of the units that ran.
-            return self._finish_without_transition(session, conclusion, error)
+            return self._end_early(session, conclusion, error)
         # The results are recorded, so a failure to release the lease is only a warning.
         problems = released.error.diagnostics if released.error else ()
         warnings = tuple(replace(problem, severity=Severity.WARNING) for problem in problems)
@@ -256,11 +249,9 @@ class Run(ABC):
         if transition.empty:
             return _NO_COMMITS
         self._workspace.progress(self._name, "writing the results")
-        return session.commit(transition, self._transaction.archive)
+        return session.commit(transition, self._transaction.archive)  # It also keeps any --worktree snapshot.
 
-    def _finish_without_transition(
-        self, session: Session, conclusion: RunConclusion, cause: NylError | None
-    ) -> _Finished:
+    def _end_early(self, session: Session, conclusion: RunConclusion, cause: NylError | None) -> _Finished:
         """End the run early. `cause` is the error that stopped it, or None if it was cancelled."""
         self._outcome.interruption = cause
         run_ref = self._transaction.store.refs.run(self._transaction.run)
@@ -270,7 +261,7 @@ class Run(ABC):
         return _Finished(conclusion, _NO_COMMITS, explanation.diagnostics)
 
 
-def stop_at_wait(outcome: RunOutcome, awaiting: Sequence[str], ready: Sequence[str]) -> None:
+def blame_missing_approval(outcome: RunOutcome, awaiting: Sequence[str], ready: Sequence[str]) -> None:
     """Name the first unit that awaits approval as `outcome.stopped_by`, if --fail-fast left a ready unit unstarted."""
     if outcome.stopped_by is not None:
         return
@@ -288,7 +279,7 @@ def _preview_continuation(workspace: Workspace, name: str) -> CommandLine | None
 
 
 def _release_lease(
-    session: Session, run: RunDescription, clock: Clock, consumes: Consumption, kinds: Mapping[str, tuple[str, str]]
+    session: Session, run: RunDescription, clock: Clock, consumes: Consumption, kinds: Mapping[str, Kind]
 ) -> Released:
     """Release the lease, first recording any holds that arrived during the transition.
 
@@ -309,7 +300,7 @@ def _release_lease(
 
 
 def _late_holds_transition(
-    snapshot: StateSnapshot, holds: Mapping[str, Hold], run: RunDescription, kinds: Mapping[str, tuple[str, str]]
+    snapshot: StateSnapshot, holds: Mapping[str, Hold], run: RunDescription, kinds: Mapping[str, Kind]
 ) -> Transition:
     """Return the transition that records late holds; it is empty if all the units are already held.
 
@@ -331,7 +322,6 @@ def _late_holds_transition(
 
 
 def _with_policy_results(transition: Transition, executor: UnitExecutor) -> Transition:
-    """Add the results of policy checks to the commit's summary."""
     if not any(executor.policy_results.values()):
         return transition
     from nyl.engine.rules.policies import policy_summary

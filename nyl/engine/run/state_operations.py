@@ -1,11 +1,11 @@
 """Run a *state operation*: a command that edits an environment's state without running a unit.
 
 Suppose that `nyl attest` records a test result. It passes `operate` a function that returns a `StateChange` for the
-current state. `operate` takes the lease and calls the function, again if another writer comes first. It then adds the
-commit message with `transition_of`, writes the change, and returns the `Report` from `report_of`.
+current state. `operate` takes the lease, calls the function, commits the change and returns a report. If another writer
+comes first, it calls the function again.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -16,7 +16,6 @@ from nyl.core.clock import Instant
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.model.selectors import units_by_environment
 from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.runners import runner_name
 from nyl.engine.prepare.workspace import Workspace, commit_identity
@@ -50,7 +49,7 @@ class Actor(Struct, frozen=True):
 
 
 class DraftTransition(Transition, frozen=True):
-    """A transition whose headline and trailers `transition_of` has yet to add."""
+    """A transition whose headline and trailers `with_commit_message` has yet to add."""
 
     headline: str = ""
     summary: Mapping[str, object] = {}
@@ -61,7 +60,7 @@ class StateChange(Struct, frozen=True):
     """What an operation writes, and what it reports."""
 
     transition: Transition = field(default_factory=DraftTransition)
-    count: str = ""
+    headline_note: str = ""
     """The phrase in the parentheses of the commit's headline, such as `1 held`."""
     details: Mapping[str, Any] = {}
     """Report details in addition to the commits."""
@@ -82,7 +81,7 @@ def operate(workspace: Workspace, operation: StateOperation, decide: Decide) -> 
 
 
 def operate_on(workspace: Workspace, store: StateStore, operation: StateOperation, decide: Decide) -> Report:
-    """Run `operate` on a store that is already open."""
+    """Change a state as `operate` does, but in a `store` that the caller has opened."""
     identity = commit_identity(workspace, operation.author)
     transaction = Transaction(workspace, store, operation.name, identity, operation.wait_lease)
     with transaction.lease() as session:
@@ -93,26 +92,20 @@ def operate_on(workspace: Workspace, store: StateStore, operation: StateOperatio
             return _without_outdated_settled_mark(snapshot, decide(snapshot, actor))
 
         def write(change: StateChange) -> Report:
-            transition = transition_of(workspace, operation, change, actor)
-            # `conclude` writes, releases the lease and deletes the dead runs' refs in `consumes`, all in one push. An
-            # operation that writes nothing must keep those refs.
+            transition = with_commit_message(workspace, operation, change, actor)
+            # `decide` lists in `consumes` the refs of dead runs that its change makes obsolete. If the change is empty,
+            # those refs are still needed, so clear the list.
             if transition.empty:
                 transition = replace(transition, consumes=Consumption())
-            landed = session.conclude(transition)
-            return report_of(operation, session.snapshot, change, landed)
+            landed = session.conclude(transition)  # One push writes, deletes those refs and releases the lease.
+            return build_report(operation, session.snapshot, change, landed)
 
         return decide_and_write(session, decide_change, write)
 
 
-def take(workspace: Workspace, store: StateStore, operation: StateOperation, identity: Identity) -> "Session":
-    """Call `Transaction.take` for a state operation that does not use `operate`. The caller must end the session."""
+def take_lease(workspace: Workspace, store: StateStore, operation: StateOperation, identity: Identity) -> "Session":
+    """Take the lease for an operation that does not use `operate`. The caller must end the session to release it."""
     return Transaction(workspace, store, operation.name, identity, operation.wait_lease).take()
-
-
-def named_units(environment: str, units: Sequence[str]) -> tuple[str, ...]:
-    """Return the sorted unit names of `--unit` options, without environment prefixes. Raises NYL-USAGE."""
-    named = units_by_environment(units, (environment,)) or {}
-    return tuple(sorted(named.get(environment, ())))
 
 
 def _without_outdated_settled_mark(snapshot: StateSnapshot, change: StateChange) -> StateChange:
@@ -122,21 +115,20 @@ def _without_outdated_settled_mark(snapshot: StateSnapshot, change: StateChange)
     the unit has a condition. If a command only cleared that condition, dev would count as settled without a reconcile.
     """
     transition = change.transition
-    if not transition.observed:
-        return change
     record = transition.environment or snapshot.environment_record
-    if record is None or record.settled is None:
+    if not transition.observed or record is None:
         return change
-    # Unlike `record.settled`, `snapshot.settled` is None if the mark is outdated.
-    if snapshot.settled is not None:
+    is_marked = record.settled is not None
+    counts_as_settled = snapshot.settled is not None
+    if counts_as_settled or not is_marked:
         return change
     return replace(change, transition=replace(transition, environment=replace(record, settled=None)))
 
 
-def report_of(operation: StateOperation, snapshot: StateSnapshot, change: StateChange, landed: Landed) -> Report:
+def build_report(operation: StateOperation, snapshot: StateSnapshot, change: StateChange, landed: Landed) -> Report:
     """Report the commits that were written and the change's details."""
     environment_report = replace(
-        landed_section(operation.environment, snapshot, landed),
+        build_section(operation.environment, snapshot, landed),
         diagnostics=change.diagnostics,
         continuation=continuing_command(snapshot),
         started_rollback=finish_rollback_command(snapshot),
@@ -149,7 +141,7 @@ def report_of(operation: StateOperation, snapshot: StateSnapshot, change: StateC
     )
 
 
-def landed_section(environment: str, snapshot: StateSnapshot, landed: Landed) -> EnvironmentReport:
+def build_section(environment: str, snapshot: StateSnapshot, landed: Landed) -> EnvironmentReport:
     """Return a report section that names the latest commits of the two state branches, `desired` and `observed`.
 
     `landed` has the commits that a transition has written. For an unchanged branch, the commit comes from `snapshot`.
@@ -167,10 +159,12 @@ def _written_commits(landed: Landed) -> dict[str, str]:
     return {name: commit for name, commit in commits.items() if commit is not None}
 
 
-def transition_of(workspace: Workspace, operation: StateOperation, change: StateChange, actor: Actor) -> Transition:
+def with_commit_message(
+    workspace: Workspace, operation: StateOperation, change: StateChange, actor: Actor
+) -> Transition:
     """Return a change's transition with its headline and trailers."""
-    command_name = operation.name.replace("state-", "state ", 1)
-    subject = format_headline(command_name, operation.environment, change.count)
+    command_name = operation.name.replace("state-", "state ", 1)  # `state-move` is typed as `nyl state move`.
+    subject = format_headline(command_name, operation.environment, change.headline_note)
     all_trailers = {**trailers_of(workspace, operation, actor), **change.transition.trailers}
     return replace(change.transition, headline=subject, trailers=all_trailers)
 

@@ -17,7 +17,7 @@ from nyl.engine.model.requests import ApprovalChoice, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.prepare.states import States
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.requested_teardowns import TeardownIntent
+from nyl.engine.rules.requested_teardowns import TeardownOptions
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState, Work
 from nyl.units.commands.driver import CommandDriver
@@ -48,7 +48,7 @@ def conclude(estate: Estate, *names: str, outcome: Any = REMOVED, ledger: Ledger
     """Request the teardown of some units, and end each one that may start with `outcome`."""
     work = work_of(estate)
     ledger = ledger or estate.ledger()
-    work.record_requests(ledger, ledger.recorded.keys() & names, TeardownIntent(REQUEST))
+    work.record_requests(ledger, ledger.recorded.keys() & names, TeardownOptions(REQUEST))
     teardowns = work.agenda(ledger, frozenset(names))
     run = RunOutcome()
     for name in reversed(teardowns.ready(())):

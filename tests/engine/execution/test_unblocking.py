@@ -14,13 +14,13 @@ from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.teardown import Permissions
+from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.state.model.snapshot import Batch
 from nyl.units.outcomes import Outcome, Succeeded
 from tests.engine.builders import HOLD, NOW, VANISHES, Desk, Estate, results, unit
 
-ALLOWED = Permissions(allow_teardown=True)
+ALLOWED = TeardownPermissions(allow_teardown=True)
 TEARDOWN = {"command": ["./down.sh"]}
 LOST = NylError(Code.LEASE_LOST, "The lease is gone.", "run again")
 PATIENCE = 30

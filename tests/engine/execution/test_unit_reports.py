@@ -14,7 +14,7 @@ from nyl.engine.model.results import LeavingEffect, Result, UnitReport, UnitStat
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.rules.conditions import condition_warning, hold_stop
 from nyl.engine.rules.decision import failure_stop
-from nyl.engine.rules.requested_teardowns import TeardownIntent, with_teardown_request
+from nyl.engine.rules.requested_teardowns import TeardownOptions, with_teardown_request
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.documents import LifecycleState, ObservedUnit, TeardownRequested
 from tests.engine.builders import (
@@ -160,7 +160,7 @@ def test_status_without_fingerprints_reports_that_the_unit_was_not_evaluated() -
 
 def test_status_of_a_held_unit_reports_a_teardown_that_was_requested() -> None:
     estate = built().hold("db")
-    requested = TeardownIntent(TeardownRequested("alice", NOW, "broken"))
+    requested = TeardownOptions(TeardownRequested("alice", NOW, "broken"))
     estate.record(with_teardown_request(estate.state.desired["db"], requested, LeavingEffect.TEARDOWN))
     assert status(estate).detail == "a teardown requested by alice is pending"
 

@@ -5,12 +5,12 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.removal.teardowns import LifecycleWork
-from nyl.engine.rules.teardown import Permissions
+from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.project.units import RenderedUnit
 from nyl.units.outcomes import Removed
 from tests.engine.builders import RUN, Estate, S, unit
 
-ALLOWED = Permissions(allow_teardown=True)
+ALLOWED = TeardownPermissions(allow_teardown=True)
 FACTS = RunFacts("dev", RUN, S, S, S)
 REMOVED = Removed()
 
@@ -31,5 +31,5 @@ def deployed(*units: RenderedUnit) -> Estate:
     return left(stay=units)
 
 
-def work_of(estate: Estate, permissions: Permissions = ALLOWED, **fields: Any) -> LifecycleWork:
+def work_of(estate: Estate, permissions: TeardownPermissions = ALLOWED, **fields: Any) -> LifecycleWork:
     return replace(estate.lifecycle(FACTS, permissions, lambda *_: REMOVED, deletes=True), **fields)

@@ -23,7 +23,7 @@ from nyl.engine.removal.teardown_results import driver_options, teardown_checkpo
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.lifecycle import LifecycleChange
-from nyl.engine.rules.requested_teardowns import TeardownIntent
+from nyl.engine.rules.requested_teardowns import TeardownOptions
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import (
     Deletion,
@@ -155,7 +155,7 @@ def test_only_a_leaving_unit_takes_a_newer_deletion_policy(document, owned, poli
     {"without a twin": ({}, REQUEST), "with a twin": ({"db": LookAlike(unit("new"), True)}, None)},
 )
 def test_a_decommission_does_not_request_the_teardown_of_a_twin(twins, requested):
-    document = with_request(ledger_of(REMOVABLE, look_alikes=twins), "db", TeardownIntent(REQUEST, True), KINDS)
+    document = with_request(ledger_of(REMOVABLE, look_alikes=twins), "db", TeardownOptions(REQUEST, True), KINDS)
     assert document.deletion.requested == requested
 
 

@@ -8,13 +8,13 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import AnyOutcome
-from nyl.engine.rules.teardown import Permissions
+from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.engine.run.conclusion import Conclusion
 from nyl.state.model.snapshot import Landed
 from nyl.units.outcomes import Removed, Waiting
 from tests.engine.builders import PERMITS_NOTHING, Estate, desired, observed, output, receipt, unit
 
-ALLOWED = Permissions(allow_teardown=True)
+ALLOWED = TeardownPermissions(allow_teardown=True)
 STEP = ["./a.sh", "remove"]
 
 
@@ -60,7 +60,7 @@ def changing_kind(**fields: object) -> Estate:
 
 
 def of_another_kind(
-    step: list[str] | None = STEP, permissions: Permissions = PERMITS_NOTHING, outcome: AnyOutcome | None = None
+    step: list[str] | None = STEP, permissions: TeardownPermissions = PERMITS_NOTHING, outcome: AnyOutcome | None = None
 ) -> Conclusion:
     estate = changing_kind(teardown=step) if step else changing_kind()
     return estate.run({"a": outcome} if outcome else None, permissions=permissions)
@@ -118,7 +118,7 @@ def test_a_release_reports_that_the_resources_remain() -> None:
 
 @pytest.mark.parametrize(("step", "permissions"), [(None, PERMITS_NOTHING), (STEP, ALLOWED)])
 def test_a_change_of_kind_is_warned_of_by_the_run_that_ends_the_old_incarnation(
-    step: list[str] | None, permissions: Permissions
+    step: list[str] | None, permissions: TeardownPermissions
 ) -> None:
     assert reported(of_another_kind(step, permissions), Code.UNIT_KIND_CHANGE).message == (
         "unit a of dev changed its kind; the previous Probe was removed from the state, and the next run creates the "

@@ -9,11 +9,12 @@ from nyl.engine.rules.ancestry import (
     PendingWork,
     TipUnits,
     UnitVersion,
+    has_own_change,
     missing_changes,
     reverted_changes,
     undone_work,
 )
-from nyl.engine.rules.spared_units import Relation, has_own_change, keeps_unit, removes_spared_unit
+from nyl.engine.rules.spared_units import Relation, keeps_unit, removes_spared_unit
 
 KIND, OTHER = ("v1", "Command"), ("v1", "OpenTofu")
 

@@ -6,9 +6,9 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.stops import GrantedOptions
 from nyl.engine.rules.holds import apply_hold
-from nyl.engine.rules.lifecycle import after_removal
+from nyl.engine.rules.lifecycle import after_removal, owned_kinds
 from nyl.engine.rules.next_steps import allowing_command
-from nyl.engine.rules.requested_teardowns import TeardownIntent, owned_kinds, rejected_teardowns, with_teardown_request
+from nyl.engine.rules.requested_teardowns import TeardownOptions, rejected_teardowns, with_teardown_request
 from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus
 from nyl.state.model.documents import (
     DeletionIntent,
@@ -22,7 +22,11 @@ from tests.engine.builders import HOLD, NOW, S, desired
 from tests.engine.rules.tables import OMISSION, deleting, table
 
 ASKED = TeardownRequested("alice", NOW, "broken")
-NAMED, HELD_AFTER, ALL = TeardownIntent(ASKED), TeardownIntent(ASKED, hold=True), TeardownIntent(ASKED, everything=True)
+NAMED, HELD_AFTER, ALL = (
+    TeardownOptions(ASKED),
+    TeardownOptions(ASKED, hold=True),
+    TeardownOptions(ASKED, everything=True),
+)
 
 ACTIVE = desired()
 HELD = replace(ACTIVE, lifecycle=LifecycleState.HELD, hold=HOLD)
@@ -59,7 +63,7 @@ TEARDOWN, RETAIN = LeavingEffect.TEARDOWN, LeavingEffect.RETAIN
     ],
 )
 def test_a_request_reports_why_and_how_a_unit_is_deleted(
-    document: DesiredUnit, wish: TeardownIntent, effect: LeavingEffect, expected: tuple[str, str, str, bool]
+    document: DesiredUnit, wish: TeardownOptions, effect: LeavingEffect, expected: tuple[str, str, str, bool]
 ) -> None:
     after = with_teardown_request(document, wish, effect)
     assert after.deletion is not None
@@ -78,13 +82,13 @@ def test_asking_again_does_not_begin_a_teardown_again() -> None:
 def test_the_first_requester_and_the_reason_of_a_hold_stay_on_record() -> None:
     again = TeardownRequested("bob", NOW, "looked", confirm_removed=True)
     first = with_teardown_request(ACTIVE, HELD_AFTER, TEARDOWN)
-    after = after_removal(with_teardown_request(first, TeardownIntent(again, hold=True), TEARDOWN))
+    after = after_removal(with_teardown_request(first, TeardownOptions(again, hold=True), TEARDOWN))
     assert after is not None
     assert after.hold is not None
     assert (after.hold.by, after.hold.reason) == (ASKED.by, ASKED.reason)
     newly = after_removal(
         with_teardown_request(
-            with_teardown_request(ACTIVE, NAMED, TEARDOWN), TeardownIntent(again, hold=True), TEARDOWN
+            with_teardown_request(ACTIVE, NAMED, TEARDOWN), TeardownOptions(again, hold=True), TEARDOWN
         )
     )
     assert newly is not None
@@ -93,14 +97,14 @@ def test_the_first_requester_and_the_reason_of_a_hold_stay_on_record() -> None:
 
 
 def test_an_observed_removal_stays_recorded_when_a_teardown_is_requested_again() -> None:
-    seen = with_teardown_request(LEFT, TeardownIntent(replace(ASKED, confirm_removed=True)), TEARDOWN)
+    seen = with_teardown_request(LEFT, TeardownOptions(replace(ASKED, confirm_removed=True)), TEARDOWN)
     again = with_teardown_request(seen, NAMED, TEARDOWN).deletion
     assert again is not None
     assert again.requested == replace(ASKED, confirm_removed=True)
 
 
 @pytest.mark.parametrize(("wish", "state"), [(NAMED, "active"), (HELD_AFTER, "held"), (ALL, "held")])
-def test_a_unit_without_an_incarnation_can_only_be_held(wish: TeardownIntent, state: str) -> None:
+def test_a_unit_without_an_incarnation_can_only_be_held(wish: TeardownOptions, state: str) -> None:
     document = replace(ACTIVE, unit=replace(ACTIVE.unit, uid=None))
     assert with_teardown_request(document, wish, TEARDOWN).lifecycle.value == state
 
@@ -151,7 +155,7 @@ def test_a_unit_that_waits_for_a_rejected_unit_is_rejected_with_it() -> None:
 
 def test_a_second_request_does_not_replace_the_first_requester():
     first = with_teardown_request(ACTIVE, NAMED, TEARDOWN)
-    again = TeardownIntent(replace(ASKED, by="bob"))
+    again = TeardownOptions(replace(ASKED, by="bob"))
     assert with_teardown_request(first, again, TEARDOWN).deletion.requested == ASKED
 
 
@@ -161,7 +165,7 @@ def test_a_request_keeps_the_hold_of_a_unit_that_is_already_torn_down():
 
 
 def test_a_repeated_request_keeps_an_earlier_confirmation():
-    confirmed = with_teardown_request(ACTIVE, TeardownIntent(replace(ASKED, confirm_removed=True)), TEARDOWN)
+    confirmed = with_teardown_request(ACTIVE, TeardownOptions(replace(ASKED, confirm_removed=True)), TEARDOWN)
     unconfirmed = with_teardown_request(ACTIVE, NAMED, TEARDOWN)
     assert with_teardown_request(confirmed, NAMED, TEARDOWN).deletion.requested.confirm_removed
     assert not with_teardown_request(unconfirmed, NAMED, TEARDOWN).deletion.requested.confirm_removed

@@ -14,7 +14,7 @@ from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.run_rules import RunRules
-from nyl.engine.rules.teardown import Permissions
+from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.engine.run.newer_tip import NewerTip, check_tip
 from nyl.engine.run.own_inputs import own_inputs
 from tests.engine.builders import DESIRED, RUN, Estate, S
@@ -65,7 +65,7 @@ class Branch:
         """Check the job against the branch."""
         estate = self.estate
         facts = RunFacts("dev", RUN, S, S, DESIRED)
-        lifecycle = estate.lifecycle(facts, Permissions(), None, deletes=True)
+        lifecycle = estate.lifecycle(facts, TeardownPermissions(), None, deletes=True)
         ledger = estate.ledger()
         lifecycle.mark_leaving(ledger)
         ledger.renames.update(self.renames)
