@@ -86,7 +86,7 @@ class CommitGraph:
             pending = to_load
         return reached
 
-    def cut_off(self, commits: Set[str], excluded: Set[str]) -> dict[str, int]:
+    def frontier(self, commits: Set[str], excluded: Set[str]) -> dict[str, int]:
         """Return the commits at which the known history ends, because a parent is unknown, with their times.
 
         `excluded` is history that the caller does not need. Commits and parents in it are ignored.

@@ -7,12 +7,7 @@ CI often has a shallow clone. To check that the source commit D descends from th
 `search_history` fetches B and C by ID, without their files, and records their parents in nyl's own `CommitGraph`. It
 avoids `git fetch --deepen` and `--unshallow`, which would deepen every ref, including nyl's state.
 
-    Function                  Fetches                   In a shallow clone
-    is_ancestor               nothing                   can give a false negative
-    is_known_ancestor         nothing                   can too, but always sees the parents of boundary commits
-    search_history            commits without files     is certain, or returns None
-    precedes, is_reachable    like `search_history`     search from one commit, or from the remote's refs
-
+Call `search_history` for a certain answer. `is_ancestor` never fetches, so in a shallow clone it can miss an ancestor.
 If Git itself must read the commits in between, call `fetch_between` or `fetch_nearby`, which fetch their files too.
 """
 
@@ -31,6 +26,7 @@ from nyl.git.deepening import (
     rev_list,
 )
 from nyl.git.graph import CommitGraph, has_records
+from nyl.git.local_refs import reflog_commits
 from nyl.git.repository import Repository
 from nyl.git.shallow import FULL_DEPTH
 from nyl.git.updates import CommitFetch, RefStore
@@ -51,7 +47,7 @@ class Reachability(Struct, frozen=True):
 def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
     """Check whether `commit` is reachable from a tip, without fetching. A shallow clone can give a false negative.
 
-    If an earlier `search_history` has recorded commits in the `CommitGraph`, the graph is searched too.
+    The `CommitGraph` is loaded only if an earlier `search_history` has recorded commits in it.
     """
     tips = tuple(tips)
     if _is_local_ancestor(repository, commit, tips):
@@ -60,7 +56,7 @@ def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> boo
 
 
 def is_known_ancestor(repository: Repository, commit: str, tip: str) -> bool:
-    """Like `is_ancestor`, but always count the hidden parents of boundary commits, such as C in the example."""
+    """Like `is_ancestor`, but always load the graph. Use it if `commit` may be a hidden parent, such as C."""
     if _is_local_ancestor(repository, commit, [tip]):
         return True
     return repository.is_shallow and commit in CommitGraph(repository).ancestors(_peel_tags(repository, [tip]))
@@ -93,35 +89,45 @@ def search_history(
             return True
         commit_history = graph.ancestors([commit])
 
-        # 2. Find both frontiers with `cut_off`, which maps their commits to timestamps. A tip or `commit` that is not
-        # in the graph yet must be fetched too, so it joins its frontier with the timestamp 0.
+        # 2. Find both frontiers, as maps from commits to timestamps. A tip or `commit` that is not in the graph yet
+        # must be fetched too, so it joins its frontier with the timestamp 0.
         unknown_tips = {tip: 0 for tip in tips if tip not in graph and tip not in commit_history}
-        tip_frontier = graph.cut_off(tip_history, excluded=commit_history) | unknown_tips
+        tip_frontier = graph.frontier(tip_history, excluded=commit_history) | unknown_tips
         if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
             return False
         if tip_frontier == previous_frontier:  # The previous round fetched none of their parents.
             return None
-        commit_frontier = graph.cut_off(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
+        commit_frontier = graph.frontier(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
 
-        # 3. Fetch behind the frontiers. The outcome is FETCHED, MISSING if the remote lacks a requested commit, or
-        # REJECTED if it does not accept requests by commit ID.
-        depth = next(depths)
-        wanted = _commits_to_request(tip_frontier, commit_frontier, depth)
-        outcome = remote.request_graph(wanted, request_depth(wanted, depth))
-        remote_may_lack_commit = outcome is CommitFetch.MISSING and commit not in graph
-        # One unavailable commit fails the whole request. It may be `commit`, so retry with only the tips' frontier.
-        if outcome is not CommitFetch.FETCHED and wanted != tip_frontier.keys():
-            wanted = set(tip_frontier)
-            outcome = remote.request_graph(wanted, request_depth(wanted, depth))
-        # If that retry succeeds, the remote has the tips' history but not `commit`, so they cannot descend from it.
-        if remote_may_lack_commit and outcome is CommitFetch.FETCHED:
-            return False
-        if outcome is CommitFetch.REJECTED and refs:
-            remote.fetch_depth(FULL_DEPTH, *refs)
+        # 3. Fetch behind the frontiers.
+        fetched = _fetch_round(remote, tip_frontier, commit_frontier, next(depths), refs)
+        if fetched.remote_has_only_tip_side and commit not in graph:
+            return False  # The remote has the tips' history but not `commit`, so they cannot descend from it.
+        # An unchanged frontier in the next round proves nothing if this round requested only a part of it.
+        previous_frontier = tip_frontier if fetched.requested_whole_tip_frontier else {}
 
-        # 4. Let the next round detect a lack of progress. That proves nothing if only a part was requested.
-        requested_whole_frontier = wanted >= tip_frontier.keys()
-        previous_frontier = tip_frontier if requested_whole_frontier else {}
+
+class _Round(Struct, frozen=True):
+    remote_has_only_tip_side: bool
+    """Whether the remote lacked a requested commit, but then sent the tips' frontier."""
+    requested_whole_tip_frontier: bool
+
+
+def _fetch_round(
+    remote: RefStore, tip_frontier: dict[str, int], commit_frontier: dict[str, int], depth: int, refs: Sequence[str]
+) -> _Round:
+    wanted = _commits_to_request(tip_frontier, commit_frontier, depth)
+    first_try = last_try = remote.request_graph(wanted, request_depth(wanted, depth))
+    # One unavailable commit fails the whole request, so retry with only the tips' frontier.
+    if first_try is not CommitFetch.FETCHED and wanted != tip_frontier.keys():
+        wanted = set(tip_frontier)
+        last_try = remote.request_graph(wanted, request_depth(wanted, depth))
+    if last_try is CommitFetch.REJECTED and refs:  # The remote does not accept requests by commit ID.
+        remote.fetch_depth(FULL_DEPTH, *refs)
+    return _Round(
+        remote_has_only_tip_side=first_try is CommitFetch.MISSING and last_try is CommitFetch.FETCHED,
+        requested_whole_tip_frontier=wanted >= tip_frontier.keys(),
+    )
 
 
 def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:
@@ -143,7 +149,7 @@ def is_reachable(
 ) -> Reachability:
     """Check whether `commit` is reachable from the remote's `refs`. Raises NYL-REMOTE-UNAVAILABLE.
 
-    Pass freshly read `tips` to skip the fetch. A shallow clone fetches the commits that it needs, without files.
+    Pass freshly read `tips` to skip fetching `refs`. If their history is unavailable, `commit` counts as unreachable.
     """
     patterns = tuple(refs)
     searched = dict(tips) if tips is not None else remote.fetch(*patterns)
@@ -152,17 +158,7 @@ def is_reachable(
 
 def was_on_branch(repository: Repository, commit: str, branch: str) -> bool:
     """Check whether a local branch once contained the commit, by its reflog, as `git push --force-if-includes` does."""
-    reflog = repository.git("rev-list", "--walk-reflogs", "--max-count=200", branch, "--")
-    return is_ancestor(repository, commit, reflog.stdout.decode().split())
-
-
-def last_shared_commits(repository: Repository, commit: str, branch: str) -> list[str]:
-    """Return the merge bases of `commit` and the ref `branch`, counting the ref's earlier positions in its reflog."""
-    reflog = repository.git("rev-list", "--walk-reflogs", "--max-count=200", branch, "--").stdout.decode().split()
-    # `git clone` writes no reflog entry. The cloned position is only the value from before the oldest entry.
-    initial = repository.resolve(f"{branch}@{{{len(reflog)}}}") if reflog else None
-    tips = filter(None, (branch, *reflog, initial))
-    return repository.git("merge-base", "--all", commit, *tips).stdout.decode().split()
+    return is_ancestor(repository, commit, reflog_commits(repository, branch))
 
 
 def fetch_between(remote: RefStore, commit: str, tip: str, refs: Sequence[str] = BRANCHES_AND_TAGS) -> None:

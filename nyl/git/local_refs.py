@@ -40,6 +40,20 @@ def is_checked_out_by_tag(repository: Repository) -> bool:
     return entry.startswith(b"checkout: ") and b" to refs/tags/" in entry
 
 
+def reflog_commits(repository: Repository, ref: str) -> list[str]:
+    """Return the commits to which a ref was recently moved, newest first."""
+    return repository.git("rev-list", "--walk-reflogs", "--max-count=200", ref, "--").stdout.decode().split()
+
+
+def last_shared_commits(repository: Repository, commit: str, branch: str) -> list[str]:
+    """Return the merge bases of `commit` and the ref `branch`, counting the ref's earlier positions in its reflog."""
+    reflog = reflog_commits(repository, branch)
+    # `git clone` writes no reflog entry. The cloned position is only the value from before the oldest entry.
+    initial = repository.resolve(f"{branch}@{{{len(reflog)}}}") if reflog else None
+    tips = filter(None, (branch, *reflog, initial))
+    return repository.git("merge-base", "--all", commit, *tips).stdout.decode().split()
+
+
 def parse_refs(listing: bytes) -> dict[str, str]:
     """Parse output in REF_FORMAT, which is also the format of `git ls-remote`."""
     lines = (os.fsdecode(line).partition("\t") for line in listing.splitlines())

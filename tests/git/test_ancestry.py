@@ -13,11 +13,11 @@ from nyl.git.history import (
     is_ancestor,
     is_known_ancestor,
     is_reachable,
-    last_shared_commits,
     precedes,
     search_history,
     was_on_branch,
 )
+from nyl.git.local_refs import last_shared_commits
 from nyl.git.merges import combined_merge_bases, fetch_merge_base
 from nyl.git.remote.local import EmbeddedRemote
 from nyl.git.remote.remotes import Remote

@@ -39,7 +39,7 @@ def test_ancestors_continue_from_recorded_commits_into_the_clone(scene, reposito
     },
 )
 def test_a_commit_with_an_unknown_parent_is_cut_off(repository, excluded, expected):
-    assert CommitGraph(repository).cut_off({*RECORDED, "unknown"}, excluded) == expected
+    assert CommitGraph(repository).frontier({*RECORDED, "unknown"}, excluded) == expected
 
 
 def test_heads_are_listed_newest_first(repository):

@@ -28,7 +28,8 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.content import CommitContent
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.deepening import deepening, fetch_commit
-from nyl.git.history import Reachability, fetch_nearby, is_ancestor, last_shared_commits, search_history
+from nyl.git.history import Reachability, fetch_nearby, is_ancestor, search_history
+from nyl.git.local_refs import last_shared_commits
 from nyl.git.objects import ObjectReader
 from nyl.git.project_remote import checked_remote_name, remote_name
 from nyl.git.refs import check_ref_name
