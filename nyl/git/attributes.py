@@ -206,7 +206,7 @@ class FilteredFiles:
 
     def _not_set_up(self, name: str) -> UnavailableFile:
         if name not in self._not_set_up_by_filter:
-            is_usable = not is_required_filter(self._repository, name, lambda: self.stored_headers(name))
+            is_usable = not is_required_or_encrypting(self._repository, name, lambda: self.stored_headers(name))
             fix = setup_advice(self._repository, name)
             self._not_set_up_by_filter[name] = UnavailableFile(f"{name} is not set up", fix, is_usable)
         return self._not_set_up_by_filter[name]
@@ -265,7 +265,7 @@ def filter_commands(repository: Repository, name: str) -> dict[str, str]:
     return {key: command for key, command in settings.items() if command}
 
 
-def is_required_filter(repository: Repository, name: str, stored: Callable[[], Iterable[bytes]]) -> bool:
+def is_required_or_encrypting(repository: Repository, name: str, stored: Callable[[], Iterable[bytes]]) -> bool:
     """Return whether a filter's files are unusable without it. `stored` returns their contents as Git stores them.
 
     If a filter is not set up, Git checks out the stored content, unless the filter is marked `required`. nyl also

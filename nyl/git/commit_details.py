@@ -84,10 +84,13 @@ def parse_commit(commit: str, content: bytes) -> CommitFacts:
 
 
 def commits_before_changes(repository: Repository, tip: str, paths: Sequence[str], count: int) -> list[str]:
-    """Return the first parents of the last `count` local commits that changed one of the paths."""
+    """Return the first parents of the last `count` local commits that changed one of the paths.
+
+    If commit `b2` encrypted `prod.yaml`, its parent `a1` still has the readable file.
+    """
     if not paths:
         return []
-    pathspecs = [f":(top,literal){path}" for path in paths if "\n" not in path]
+    pathspecs = [f":(top,literal){path}" for path in paths if "\n" not in path]  # `--stdin` reads one path per line
     lines = os.fsencode("\n".join([tip, "--", *pathspecs, ""]))
     commits = repository.checked("rev-list", f"--max-count={count}", "--stdin", stdin=lines).decode().split()
     return [parent for commit in commits if (parent := repository.resolve(f"{commit}^"))]

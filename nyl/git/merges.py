@@ -74,7 +74,7 @@ def _fetch_merge_bases(remote: RefStore, commit: str, other: str) -> Iterator[st
 
 
 def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[str]:
-    if search_history(remote, commit, [other]):
+    if search_history(remote, commit, [other]):  # `commit` is an ancestor of `other`
         return [commit]
     if search_history(remote, other, [commit]):
         return [other]
@@ -85,4 +85,4 @@ def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[s
 
 
 def _temporary_commit(tree: str, *parents: str | Earlier) -> CommitSpec:
-    return CommitSpec(b"nyl: preview merge\n", _AUTHOR, 0, parents, tree=tree, is_temporary=True)
+    return CommitSpec(b"nyl: preview merge\n", _AUTHOR, seconds=0, parents=parents, tree=tree, is_temporary=True)

@@ -8,8 +8,8 @@
 For a long-lived process, such as `git cat-file --batch`, call `Gateway.start` and later `stop`.
 
 Git is normally started with `Popen`, because GitPython is slow to import. The code for nyl's cached copies of other
-repositories calls GitPython's API, as in `git.fetch("origin")`. `gitpython_commands` and `Gateway.with_gitpython` give
-those calls the same timeouts and cleanup.
+repositories calls GitPython's API, as in `git.fetch("origin")`. `gitpython_commands` turns such a call into arguments
+for `Gateway.run`, and `Gateway.with_gitpython` lets GitPython start the process. Timeouts and cleanup stay the same.
 """
 
 import os
@@ -65,7 +65,7 @@ class GitResult(Struct, frozen=True):
     stdout: bytes
     stderr: str
     packets: bytes = b""
-    """A network command's conversation with the server, as GIT_TRACE_PACKET prints it."""
+    """A network command's conversation with the server, as GIT_TRACE_PACKET prints it. `remote/network.py` sets it."""
 
 
 class GitCalls(Struct):
@@ -96,9 +96,9 @@ class Gateway(Struct, frozen=True):
     calls: GitCalls = msgspec.field(default_factory=GitCalls)
     start_git: Start = _start_with_popen
     is_cancelled: Callable[[], bool] = lambda: False
-    """Returns whether the nyl command was cancelled. Network commands check this to stop a slow fetch."""
+    """Returns whether the nyl command was cancelled. Only `remote/network.py` reads it, to stop a slow fetch."""
     deadline: float | None = None
-    """The `time.monotonic()` value at which network commands are stopped, without a retry.
+    """The `time.monotonic()` value at which `remote/network.py` stops a command, without a retry.
 
     It is set for fetches that nyl can continue without.
     """

@@ -130,7 +130,7 @@ def existing_comment(github: GitHub, target: CommentTarget, key: str) -> "IssueC
 
 
 def text_limit(key: str) -> int:
-    """Return the bytes that a comment has after its marker. Raises NYL-COMMENT-INVALID."""
+    """Return how many bytes a comment may have after its marker. Raises NYL-COMMENT-INVALID."""
     return BODY_LIMIT - len(f"{marker(key)}\n")
 
 
@@ -159,7 +159,7 @@ class _Thread:
         return _PlannedWrite(CommentOutcome.UPDATED if existing else CommentOutcome.CREATED, existing)
 
     def update(self, comment: "IssueComment", body: str) -> Upserted:
-        self._github.ask(self._request("write the comment on", "write"), lambda: comment.edit(body))
+        self._github.ask(self._describe("write the comment on", access="write"), lambda: comment.edit(body))
         return Upserted(CommentOutcome.UPDATED, comment.html_url)
 
     def create(self, body: str) -> Upserted:
@@ -172,7 +172,7 @@ class _Thread:
         while True:
             try:
                 created = self._github.send(
-                    self._request("write the comment on", "write"), lambda: self._issue.create_comment(body)
+                    self._describe("write the comment on", access="write"), lambda: self._issue.create_comment(body)
                 )
             except NoClearAnswer:
                 self._github.wait(_APPEARANCE_DELAY)
@@ -188,8 +188,8 @@ class _Thread:
     def _deduplicate(self, body: str, created_id: int | None = None) -> Upserted | None:
         """List the comments after a create request, and return the result. Return None if no comment has the key.
 
-        If a concurrent run also created a comment, the oldest comment gets this run's body and this run's duplicates
-        are deleted. Every run does the same, so one comment remains.
+        If a concurrent run also created a comment, the oldest comment gets this run's body. This run's new comment is
+        deleted, and so is any other newer one with that body. Every run does the same, so one comment remains.
 
         `created_id` is the ID of this run's new comment, or None if the request's outcome is unknown.
         """
@@ -197,19 +197,19 @@ class _Thread:
         if not marked:
             return None
         oldest, *newer = marked
-        own_duplicates = [comment for comment in newer if comment.id == created_id or same_text(comment.body, body)]
+        duplicates = [comment for comment in newer if comment.id == created_id or same_text(comment.body, body)]
         # This run's body would be missing if its comment is about to be deleted, or was never created.
-        may_lose_body = bool(own_duplicates) or created_id is None
+        may_lose_body = bool(duplicates) or created_id is None
         if may_lose_body and not same_text(oldest.body, body):
-            self._github.ask(self._request("write the comment on", "write"), lambda: oldest.edit(body))
-        for comment in own_duplicates:
+            self._github.ask(self._describe("write the comment on", access="write"), lambda: oldest.edit(body))
+        for comment in duplicates:
             self._delete(comment)
         return Upserted(CommentOutcome.CREATED, oldest.html_url)
 
     def _delete(self, comment: "IssueComment") -> None:
         # The other run may have deleted it already.
         with suppress(NotFound):
-            self._github.ask(self._request("delete a duplicate comment on", "write"), comment.delete)
+            self._github.ask(self._describe("delete a duplicate comment on", access="write"), comment.delete)
 
     def _marked_comments(self) -> "list[IssueComment]":
         return [comment for comment in self.account_comments() if has_marker(comment.body, self._key)]
@@ -217,17 +217,19 @@ class _Thread:
     def account_comments(self) -> "list[IssueComment]":
         viewer = self._viewer  # Identify the account before any write, even if there are no comments.
         comments = self._github.ask(
-            self._request("read the comments on", "read"), lambda: list(self._issue.get_comments())
+            self._describe("read the comments on", access="read"), lambda: list(self._issue.get_comments())
         )
         return [comment for comment in comments if comment.user and _is_account(comment.user, viewer)]
 
-    def _request(self, action: str, access: str) -> Asked:
+    def _describe(self, action: str, *, access: str) -> Asked:
+        """Describe a request and the permission that it needs, for the error message if it fails."""
         return Asked(f"{action} {self._target.repository}#{self._target.number}", f"pull-requests: {access}")
 
     def _head(self) -> str:
         repository = self._github.repository(self._target.repository)
         return self._github.ask(
-            self._request("read pull request", "read"), lambda: repository.get_pull(self._target.number).head.sha
+            self._describe("read pull request", access="read"),
+            lambda: repository.get_pull(self._target.number).head.sha,
         )
 
     @cached_property

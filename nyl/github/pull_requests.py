@@ -12,15 +12,15 @@ if TYPE_CHECKING:
 
 
 def is_open(github: GitHub, target: CommentTarget) -> bool:
-    """Return whether the pull request is open. Raises client errors."""
-    asked = Asked(f"read pull request {target.repository}#{target.number}", "pull-requests: read")
-    return github.ask(asked, lambda: github.repository(target.repository).get_pull(target.number).state) == "open"
+    """Return whether the pull request is open. Raises NylError, whose message `description` supplies."""
+    description = Asked(f"read pull request {target.repository}#{target.number}", permission="pull-requests: read")
+    return github.ask(description, lambda: github.repository(target.repository).get_pull(target.number).state) == "open"
 
 
 def current_pull_request(github: GitHub, target: CommentTarget, required_label: str = "") -> PullRequest:
     """Return a pull request as it is now. One that lacks the required label counts as closed.
 
-    Raises client errors, also if the response has no state or head.
+    Raises NylError, also if the response has no state or head.
     """
 
     def read() -> PullRequest:
@@ -33,14 +33,15 @@ def current_pull_request(github: GitHub, target: CommentTarget, required_label: 
             return replace(request, is_open=False)
         return request
 
-    return github.ask(Asked(f"read pull request {target.repository}#{target.number}", "pull-requests: read"), read)
+    description = Asked(f"read pull request {target.repository}#{target.number}", permission="pull-requests: read")
+    return github.ask(description, read)
 
 
 def commit_pull_requests(github: GitHub, repository: str, sha: str) -> tuple[PullRequest, ...]:
-    """Return a commit's open and closed pull requests. Raises client errors."""
-    asked = Asked(f"read the pull requests for commit {sha} in {repository}", "pull-requests: read")
+    """Return a commit's open and closed pull requests. Raises NylError."""
+    description = Asked(f"read the pull requests for commit {sha} in {repository}", permission="pull-requests: read")
     commit = github.repository(repository).get_commit(sha)
-    return github.ask(asked, lambda: tuple(_from_api(pull) for pull in commit.get_pulls()))
+    return github.ask(description, lambda: tuple(_from_api(pull) for pull in commit.get_pulls()))
 
 
 def _from_api(pull: "ApiPullRequest") -> PullRequest:

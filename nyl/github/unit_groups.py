@@ -46,15 +46,15 @@ class UnitGroups:
                 return self._on_output_end(f"{event.environment}/{event.unit}")
             case UnitEnded():
                 return self._on_unit_end(f"{event.environment}/{event.unit}", rendered)
-        return self._outside(rendered)
+        return self._print_ungrouped(rendered)
 
-    def aside(self, rendered: Iterable[str]) -> Iterator[str]:
+    def on_idle(self, rendered: Iterable[str]) -> Iterator[str]:
         """Yield the message that nyl prints while the log is idle, outside any group. Then stream a buffered unit."""
-        yield from self._outside(rendered)
+        yield from self._print_ungrouped(rendered)
         if self._buffers:
             yield from self._stream_next()
 
-    def unsuspended(self, commands: Iterable[str]) -> Iterator[str]:
+    def emit_commands(self, commands: Iterable[str]) -> Iterator[str]:
         """Yield nyl's own workflow commands, such as `::add-mask::`. In a group, lift `stop-commands` around them."""
         if self._open_token is None:
             yield from commands
@@ -92,7 +92,7 @@ class UnitGroups:
         if unit == self._streaming_unit:
             yield from self._stream_next()
 
-    def _outside(self, lines: Iterable[str]) -> Iterator[str]:
+    def _print_ungrouped(self, lines: Iterable[str]) -> Iterator[str]:
         yield from self._close_group()
         yield from lines
 

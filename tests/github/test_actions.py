@@ -208,7 +208,7 @@ def test_words_of_nyl_close_a_group_that_the_next_line_opens_again() -> None:
 
 def test_units_take_turns_while_the_live_one_is_silent() -> None:
     shown = Shown().of(prints("a", "a1"), prints("b", "b1"))
-    shown.lines += shown.groups.aside(["still running"])
+    shown.lines += shown.groups.on_idle(["still running"])
     assert shown.lines[-1] == "b1"
     shown.of(prints("b", "b2"), prints("a", "a2"), ends("b"), ends("a"))
     assert shown.grouped() == [("dev/a", ["a1"]), ("dev/b", ["b1", "b2"]), ("dev/a (continued)", ["a2"])]

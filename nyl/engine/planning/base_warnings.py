@@ -129,7 +129,7 @@ class _BaseWarnings:
                 *survey.warnings,
             )
             # The warning about a script that a rollback skips is listed among the survey's errors.
-            errors_and_skipped_scripts = survey.errors(only=None)
+            errors_and_skipped_scripts = survey.unit_diagnostics(only=None)
             return (*warnings, *errors_and_skipped_scripts)
         return ()
 

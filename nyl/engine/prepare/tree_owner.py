@@ -4,7 +4,7 @@ A *tree* is the directory of Kubernetes manifests that nyl renders for a Deploym
 `deploy`. Its *index*, `_nyl/index.json`, records the project that wrote it. If a unit publishes the tree, the index
 also records that unit as its *owner*: the unit's environment, its uid, and the location of its state.
 
-* `check_unowned` stops `nyl publish-tree` from changing a unit's tree. `find_owner` looks for that unit in the states.
+* `check_not_owned_by_unit` stops `nyl publish-tree` from changing a unit's tree. `find_owner` looks for that unit.
 * `check_published_project` stops a project from changing another project's tree on a branch.
 * `check_output_project` does the same for the output directory of `nyl render-tree`.
 
@@ -53,7 +53,7 @@ def owner_place(workspace: Workspace, location: StateLocation) -> OwnerPlace | N
     return OwnerPlace(shared_url(url), location.desired_ref, location.path)
 
 
-def check_unowned(workspace: Workspace, published: PublishedFolder) -> None:
+def check_not_owned_by_unit(workspace: Workspace, published: PublishedFolder) -> None:
     """Raise NYL-TREE-OWNED for a tree whose unit exists, or may exist because its state cannot be read."""
     index = published.index
     owner = index.owner if index else None

@@ -44,11 +44,11 @@ def survey_recorded(
     # Commands run in checkouts, called slots. Without them, none runs, and drivers complete specs only from caches.
     start = start_survey(invocation, prepared, snapshot, slots=None, planning=False)
     documents = _latest_documents(snapshot, invocation.workspace.clock.now())
-    recorded = _RecordedUnits(invocation, prepared, documents, cached_completion=start.own.complete)
+    recorded = _RecordedUnits(invocation, prepared, documents, cached_completion=start.unit_inputs.complete)
     inputs = _AssumedInputs(prepared.contents, prepared.inputs, fingerprints=None, recorded=recorded)
-    # The survey evaluates the units' inputs with `start.own`. Replace two of its functions with the stand-ins.
-    stand_ins = replace(start.own, inputs=inputs, complete=recorded.complete)
-    survey = finish_survey(invocation, replace(start, own=stand_ins), preceding=None, only=None)
+    # The survey evaluates the units' inputs with `start.unit_inputs`. Replace two of its functions with the stand-ins.
+    stand_ins = replace(start.unit_inputs, inputs=inputs, complete=recorded.complete)
+    survey = finish_survey(invocation, replace(start, unit_inputs=stand_ins), preceding=None, only=None)
     return survey, frozenset(recorded.assumed)
 
 

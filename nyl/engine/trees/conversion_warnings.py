@@ -48,7 +48,6 @@ def application_warnings(outcomes: Sequence[ConversionOutcome]) -> Iterator[Diag
 
 
 def _problems_of(outcome: ConversionOutcome) -> Iterator[tuple[_Problem, str, Location]]:
-    """Yield each problem of one Application, with the name and location to report."""
     document = outcome.document
     if outcome.problem is not None:
         skipped = _Problem(Code.APPLICATION_SKIPPED, outcome.problem.message, outcome.problem.fix)
@@ -68,13 +67,13 @@ def _problems_of(outcome: ConversionOutcome) -> Iterator[tuple[_Problem, str, Lo
 def project_warnings(conversion: Conversion, *, is_export: bool) -> Iterator[Diagnostic]:
     """Yield the assumptions and risks that concern the whole conversion.
 
-    `is_export` is set if the Applications come from a cluster. `conversion.trial`, the test rendering of the drafts,
-    has all Applications, and knows this repository's URL.
+    `is_export` is set if the Applications come from a cluster.
     """
     if not conversion.files:
         return
     converted = [(item.draft, item.target) for item in conversion.outcomes if item.draft and item.target]
     drafts = [draft for draft, _ in converted]
+    # `trial` opens the sources for test renders. It therefore has all Applications and this repository's URL.
     yield from _url_warnings(conversion.trial, drafts)
     for draft, target in converted:
         yield from _cluster_version_warnings(draft, target)

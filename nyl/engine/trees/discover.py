@@ -50,7 +50,7 @@ class DiscoveredApplications(Struct, frozen=True):
 
 def discover_applications(workspace: Workspace, request: ApplicationsRequest) -> DiscoveredApplications:
     """Convert Applications in memory. Raises NylError for an invalid input or project."""
-    untracked_inputs = open_carry_files(workspace)
+    untracked_inputs = open_carry_files(workspace)  # untracked files that a target publishes, such as a build's result
     session = worktree_session(workspace, RenderOptions(offline=request.offline), untracked_inputs)
     try:
         documents = _documents(workspace, session, request)
@@ -75,6 +75,7 @@ def write_applications(workspace: Workspace, discovered: DiscoveredApplications)
     """Create the files, and nyl.toml if the project's directory has none. Return their paths in the repository."""
     files = dict(discovered.files)
     if files and not (workspace.folder / FILE_NAME).is_file():
+        # Without a nyl.toml, the project's directory is the repository's root.
         files = {FILE_NAME: NEW_PROJECT, **files}
     for path, content in files.items():
         apply_edit(workspace.root, Edit(path, content))

@@ -86,9 +86,9 @@ def list_inputs(workspace: Workspace, target: str | None, *, offline: bool = Fal
     """
     request = TreeRequest(target, RenderOptions(offline=offline))
     with target_trees(workspace, request) as trees:
-        # A value that comes from a unit is listed as its reference, without reading the unit's outputs.
         inputs = select_releases(trees.session, trees.target).inputs(
-            lambda: trees.publication.folder, UNRESOLVED_UNIT_VALUES
+            open_published_tree=lambda: trees.publication.folder,  # for an input that is bound to a published file
+            units=UNRESOLVED_UNIT_VALUES,  # lists a unit's output as its reference, without reading it
         )
     for warning in inputs.warnings:
         workspace.listener(warning)
@@ -100,4 +100,5 @@ def list_inputs(workspace: Workspace, target: str | None, *, offline: bool = Fal
 
 
 def _publication_url(publication: Publication, own_url: str) -> str:
+    """Return the URL to which a target publishes. `own_url` loses its credentials, and becomes HTTPS if it can."""
     return publication.repository.url if publication.repository else shared_url(own_url)

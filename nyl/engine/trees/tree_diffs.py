@@ -89,6 +89,7 @@ def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTre
     old_contents, new_contents = _differing_contents(old, new)
     differences = unredacted_differences(old_contents, new_contents)
     details: dict[str, object] = {"against": request.against.value, "base": base, "edited": []}
+    # If an input is bound to a published file, rendering has read the publication branch. Report that commit too.
     details |= publication_commit_if_read(trees.publication)
     # If an ApplicationGroup's source directory is missing, the tree cannot be written, but can still be compared.
     warnings = as_warnings(error.diagnostic for error in new.missing_sources)
@@ -104,7 +105,6 @@ def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTre
 
 
 def _differing_contents(old: RenderedTree | None, new: RenderedTree) -> tuple[Mapping[str, bytes], Mapping[str, bytes]]:
-    """Return the old and the new content of the files that differ between two trees, by path."""
     before = old.files if old else {}
     changed = [path for path, file in new.files.items() if path in before and before[path].sha256 != file.sha256]
     removed = [path for path in before if path not in new.files]
@@ -114,7 +114,6 @@ def _differing_contents(old: RenderedTree | None, new: RenderedTree) -> tuple[Ma
 
 
 def _base_commit(workspace: Workspace, request: DiffTreeRequest) -> str:
-    """Resolve --source-ref. Raises NYL-SOURCE-MISSING."""
     wanted = request.source_ref or "HEAD"
     found = workspace.objects.resolve(wanted)
     if found is not None:
@@ -148,7 +147,6 @@ def _with_redacted_diffs(
 
 
 def _diff_exit(request: DiffTreeRequest, differs: bool) -> Exit:
-    """Return exit code 2, `Exit.WAITING`, for a difference if --detailed-exitcode is given."""
     return Exit.WAITING if differs and request.detailed_exitcode else Exit.OK
 
 

@@ -120,6 +120,7 @@ class Remote:
             return PushResult(unknown, text=last_try.result.stderr, answered=False, tries=last_try.tries)
         pushed = parse_push_status(updates, last_try.result, last_try.tries)
         if RefStatus.REFUSED in pushed.statuses.values():
+            # If the reason is a missing signature, later commits are signed.
             self._repository.signing.record_rejection(pushed.output)
         return pushed
 
@@ -141,7 +142,7 @@ class Remote:
 
         Git has one depth per fetch, so a `complete` ref with several new commits takes a second round trip.
         """
-        return self._fetch_tips(tips, complete, 1)
+        return self._fetch_tips(tip_patterns=tips, complete_patterns=complete, depth=1)
 
     def kept_ref(self, pattern: str) -> str:
         """Return the private ref in which `fetch(pattern)` keeps its result, so that it can be read offline."""
@@ -156,17 +157,17 @@ class Remote:
         with self._lock_namespace(patterns) as namespace:
             return matching(self._fetch_into(namespace, patterns, options), patterns)
 
-    def _fetch_tips(self, tips: Sequence[str], complete: Sequence[str], depth: int) -> dict[str, str]:
-        """Like `fetch_tips`, but fetch the last `depth` commits of each ref in `tips`."""
-        patterns = (*tips, *complete)
+    def _fetch_tips(self, tip_patterns: Sequence[str], complete_patterns: Sequence[str], depth: int) -> dict[str, str]:
+        """Like `fetch_tips`, but fetch `depth` commits per tip. The subclass in `ref_search.py` chooses the depth."""
+        patterns = (*tip_patterns, *complete_patterns)
         with self._lock_namespace(patterns) as namespace:
-            can_limit_depth = tips and not is_boundary_locked(self._repository)
+            can_limit_depth = tip_patterns and not is_boundary_locked(self._repository)
             options = self._depth_options(depth) if can_limit_depth else ()
             old_boundary = boundary(self._repository)
             refs = self._fetch_into(namespace, patterns, options)
-            # Git applies the depth to the `complete` refs too. One whose commit joined the boundary lacks history.
+            # Git applies the depth to `complete_patterns` too. A ref whose commit joined the boundary lacks history.
             added_to_boundary = boundary(self._repository) - old_boundary
-            truncated = added_to_boundary.intersection(matching(refs, complete).values())
+            truncated = added_to_boundary.intersection(matching(refs, complete_patterns).values())
             if truncated:
                 # Fetch again without a depth. Delete those refs first, or Git would skip the commits that they reach.
                 deletions = "".join(f"delete {namespace}/{ref}\n" for ref, oid in refs.items() if oid in truncated)

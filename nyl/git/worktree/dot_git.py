@@ -127,6 +127,7 @@ def metadata_outside(checkout: Path) -> Iterator[None]:
     """Move `.git` to the checkout's parent directory for the duration of the block, and then delete it.
 
     Git commands still find it there, but a program that hashes all files in the checkout does not include it.
+    It need not move back, because `GitDirectory.restore` writes it again. No other checkout may have the same parent.
     """
     inside = checkout / ".git"
     outside = checkout.parent / ".git"
@@ -139,7 +140,7 @@ def metadata_outside(checkout: Path) -> Iterator[None]:
             config.write(f"\n[core]\nworktree = ../{checkout.name}\n")
         yield
     finally:
-        remove(outside)  # `GitDirectory.restore` writes it again.
+        remove(outside)
 
 
 def _read_refs(repository: Repository) -> dict[str, str]:
@@ -186,7 +187,6 @@ def _escaped(value: str) -> str:
 
 
 def _public_url(url: str) -> str:
-    """Remove credentials and the query, but keep an SSH user name."""
     if "://" not in url or re.match(r"ssh://[^:/]*@", url):
         return url
     return re.sub(r"://[^/]*@", "://", url).partition("?")[0]

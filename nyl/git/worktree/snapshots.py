@@ -25,7 +25,7 @@ from nyl.git.attributes import (
     FilteredFiles,
     content_filters,
     filter_commands,
-    is_required_filter,
+    is_required_or_encrypting,
     setup_advice,
 )
 from nyl.git.commits import CommitSpec, CommitWriter
@@ -114,7 +114,6 @@ def base_of(commit: bytes) -> str | None:
 
 
 def _subdirectory_path(root: Path, folder: Path | None) -> str:
-    """Return the path of `folder` relative to `root`, or "" if it is not a subdirectory of `root`."""
     if folder is None:
         return ""
     relative = os.path.relpath(os.path.realpath(folder), os.path.realpath(root))
@@ -184,7 +183,8 @@ def _reject_unfiltered(
     missing_filters = sorted(set(unfiltered.values()))
     for name in missing_filters:
         # A missing filter is harmless unless it is marked `required`, or its name or stored files suggest encryption.
-        if is_required_filter(repository, name, partial(_stored_headers, repository, base, name)):
+        read_headers = partial(_stored_headers, repository, base, name)  # searched for the signature of ciphertext
+        if is_required_or_encrypting(repository, name, read_headers):
             path = min(path for path, other in unfiltered.items() if other == name)
             raise NylError(
                 Code.WORKTREE_REFUSED,
@@ -195,7 +195,6 @@ def _reject_unfiltered(
 
 
 def _stored_headers(repository: Repository, base: str | None, name: str) -> Iterable[bytes]:
-    """Return the beginnings of the files that the base commit stores through a filter."""
     if base is None:
         return ()
     with ObjectReader(repository) as objects:

@@ -75,7 +75,7 @@ def convert(
     """
     outcomes = [_parsed(document, committed) for document in documents]
     applications = [outcome.application for outcome in outcomes if outcome.application]
-    trial = TrialRendering(session, applications)
+    trial = TrialRendering(session, applications)  # knows this repository's URL, opens sources and renders all trials
     if not applications:
         return Conversion(outcomes, {}, trial)
     choices = choose_targets(applications, session.declarations, target, _publication_url(trial))
@@ -113,7 +113,7 @@ def _publication_url(trial: TrialRendering) -> str | None:
     """Return a new target's `repoURL`: None to use the project's remote, or else this repository's guessed URL."""
     if trial.remote_url:
         return None
-    return trial.assumed_url or "."
+    return trial.assumed_url or "."  # Git reads `.` as the path of this clone.
 
 
 def _start_drafts(trial: TrialRendering, choice: TargetChoice, outcomes: Sequence[ConversionOutcome]) -> None:
@@ -204,7 +204,6 @@ def _render_drafts(session: RenderSession, trial: TrialRendering, outcomes: Sequ
 
 
 def _render_and_review(trial: TrialRendering, outcome: ConversionOutcome) -> None:
-    """Render a draft, record its objects and namespaces, and add a review note for each problem."""
     draft = outcome.draft
     target = outcome.target
     if draft is None or target is None:

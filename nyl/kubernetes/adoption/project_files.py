@@ -1,8 +1,9 @@
 """Lay out the files that `nyl discover` adds to a project.
 
-The Application `api` in Argo CD's project `default` becomes these files:
+Converting an Application gives an *outcome*: a *draft* of its Release, its target and its Argo CD `settings`. The
+Application `api` in the AppProject `default` then becomes these files:
 
-    applications/default/api.yaml                   its Release, built from the outcome's `draft`
+    applications/default/api.yaml                   its Release, built from the draft
     applications/default/_application-group.yaml    a group: the settings that the directory's Releases share
     targets/in-cluster.yaml                         a target: the cluster to which the group is deployed
 
@@ -26,7 +27,7 @@ _PREFERRED_DIRECTORIES = ("applications", "releases")
 
 
 def assign_group_directories(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> None:
-    """Give the drafts with the same target, Argo CD project and settings one directory, named after the project."""
+    """Give the drafts with the same target, AppProject and settings one directory, named after the AppProject."""
     groups: dict[tuple[str, str, str], list[Draft]] = {}
     for outcome in outcomes:
         if outcome.draft and outcome.target:
@@ -100,29 +101,30 @@ def _group_files(
 
 
 class _ProjectDefinitions:
-    """Finds or creates the AppProjectDefinition through which a group refers to an Argo CD project.
+    """Finds or creates the AppProjectDefinition through which a group refers to an AppProject.
 
     A new definition is `External`: the AppProject already exists, and nyl does not take over its management.
     """
 
     def __init__(self, session: RenderSession) -> None:
-        self._definition_of = {
+        self._name_by_app_project = {
             (definition.manifest.get("metadata") or {}).get("name", name): name
             for name, definition in session.declarations.projects.items()
         }
 
-    def reference(self, project: str) -> tuple[dict[str, str], list[dict[str, Any]]]:
+    def reference(self, app_project: str) -> tuple[dict[str, str], list[dict[str, Any]]]:
         """Return a group's `projectRef` field, and the definition if it is new."""
-        if project in ("", "default"):
+        if app_project in ("", "default"):
             return {}, []
-        if project in self._definition_of:
-            return {"projectRef": self._definition_of[project]}, []
-        name = self._definition_of[project] = unique_name(resource_name(project), self._definition_of.values())
+        if app_project in self._name_by_app_project:
+            return {"projectRef": self._name_by_app_project[app_project]}, []
+        name = unique_name(resource_name(app_project), self._name_by_app_project.values())
+        self._name_by_app_project[app_project] = name
         spec: dict[str, Any] = {"management": ProjectManagement.EXTERNAL.value}
-        if name != project:
+        if name != app_project:
             spec["manifest"] = {
                 "apiVersion": "argoproj.io/v1alpha1",
                 "kind": "AppProject",
-                "metadata": {"name": project},
+                "metadata": {"name": app_project},
             }
         return {"projectRef": name}, [resource("AppProjectDefinition", name, spec)]

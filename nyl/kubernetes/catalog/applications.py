@@ -177,10 +177,11 @@ class ApplicationNames:
         from nyl.project.templating.jinja import TemplateEngine, TemplateFailed, TemplateRules
 
         if self._engine is None:
+            # Errors use these texts to say where to define a value, and which variables exist.
             names = "`values`, `release`, `group`, `cluster` and `target`"
-            self._engine = TemplateEngine(TemplateRules("the target's `values`", names))
+            self._engine = TemplateEngine(TemplateRules(values="the target's `values`", names=names))
         try:
-            return str(self._engine.at(self._variables(group, release)).render(template))
+            return str(self._engine.at(context=self._variables(group, release)).render(template))
         except TemplateFailed as error:
             raise NylError(
                 Code.TEMPLATE_INVALID,

@@ -1,11 +1,13 @@
 """Decide whether two DeploymentTargets ("targets") deploy to the same real cluster, or through the same Argo CD.
 
-Differently named Cluster resources can describe one cluster. `ClusterRoute.shares_cluster` uses the first that applies:
+Two Cluster resources, such as `eu` and `eu-admin`, can describe one real cluster. nyl compares them by the first rule
+that applies:
 
-1. Both targets use one Argo CD, and their destinations have names there, such as `eu`. It compares the names, unless
-   `_names_decide` finds them inconclusive.
-2. Both Clusters have the same name, or the address of an API server. It compares those.
-3. It compares their kubeconfig contexts. A match is only an *assumption*, which `SharedContext` explains in messages.
+1. If the Clusters have the same name, they are the same cluster.
+2. If both have an API server address, the addresses decide.
+3. Otherwise, their kubeconfig contexts decide. A match is only an *assumption*, which messages point out.
+
+Two targets that use one Argo CD are first compared by the names under which it knows their clusters.
 """
 
 from collections.abc import Iterable, Iterator
@@ -41,7 +43,7 @@ class SharedContext(Struct, frozen=True):
     @classmethod
     def of(cls, one: Cluster, other: Cluster) -> "SharedContext | None":
         """Return the pair if the context name is the only sign that they are the same cluster, and otherwise None."""
-        return cls(one, other) if is_same_cluster(one, other) and not is_same_server(one, other) else None
+        return cls(one, other) if is_same_cluster(one, other) and not has_same_name_or_server(one, other) else None
 
     def explain(self, found: Diagnostic) -> Diagnostic:
         """Add the assumption to a diagnostic's message, and suggest renaming the context as the first fix."""
@@ -77,20 +79,16 @@ class ClusterRoute(Struct, frozen=True):
 
     def shares_cluster(self, other: "ClusterRoute") -> bool:
         """Check whether both targets' objects are in one cluster."""
-        if self.shares_argocd(other) and self._names_decide(other):
-            return _registered_name(self.cluster.destination) == _registered_name(other.cluster.destination)
+        if self.shares_argocd(other):
+            # If each target deploys to the cluster that runs this Argo CD, they share that cluster. This is so even if
+            # one destination calls it `eu` and the other `in-cluster`.
+            if self.cluster == self.argocd_cluster and other.cluster == other.argocd_cluster:
+                return True
+            name = _registered_name(self.cluster.destination)
+            other_name = _registered_name(other.cluster.destination)
+            if name is not None and other_name is not None:
+                return name == other_name
         return is_same_cluster(self._receiving_cluster, other._receiving_cluster)
-
-    def _names_decide(self, other: "ClusterRoute") -> bool:
-        """Check whether the destinations' names in one Argo CD are enough to tell if they are the same cluster."""
-        name = _registered_name(self.cluster.destination)
-        other_name = _registered_name(other.cluster.destination)
-        if name is None or other_name is None:
-            return False
-        # If Argo CD manages other Clusters than its own, two names such as `eu` and `us` count as two clusters. If each
-        # target instead deploys to the Cluster that runs its Argo CD, both names may refer to that one cluster.
-        manages_other_clusters = self.cluster != self.argocd_cluster or other.cluster != other.argocd_cluster
-        return name == other_name or manages_other_clusters
 
     def argocd_assumption(self, other: "ClusterRoute") -> SharedContext | None:
         """If `shares_argocd` is true only because two Clusters have the same context name, return those Clusters."""
@@ -98,13 +96,11 @@ class ClusterRoute(Struct, frozen=True):
 
     def cluster_assumption(self, other: "ClusterRoute") -> SharedContext | None:
         """If `shares_cluster` is true only because two Clusters have the same context name, return those Clusters."""
-        if not self.shares_cluster(other) or self._without_contexts.shares_cluster(other):
+        # A context can match only if both routes have one, so it is enough to remove this route's.
+        without_contexts = ClusterRoute(replace(self.cluster, context=None), replace(self.argocd_cluster, context=None))
+        if not self.shares_cluster(other) or without_contexts.shares_cluster(other):
             return None
         return SharedContext.of(self._receiving_cluster, other._receiving_cluster) or self.argocd_assumption(other)
-
-    @property
-    def _without_contexts(self) -> "ClusterRoute":
-        return ClusterRoute(replace(self.cluster, context=None), replace(self.argocd_cluster, context=None))
 
     @property
     def _receiving_cluster(self) -> Cluster:
@@ -115,18 +111,17 @@ class ClusterRoute(Struct, frozen=True):
 
 def is_same_cluster(one: Cluster, other: Cluster) -> bool:
     """Check whether two Clusters have the same name, API server or, if a server is unknown, kubeconfig context."""
-    if one.name == other.name:
+    if has_same_name_or_server(one, other):
         return True
-    first = _comparable_server(one.destination)
-    second = _comparable_server(other.destination)
-    if first is not None and second is not None:
-        return first == second
+    if _comparable_server(one.destination) is not None and _comparable_server(other.destination) is not None:
+        return False
     return one.context is not None and one.context == other.context
 
 
-def is_same_server(one: Cluster, other: Cluster) -> bool:
-    """Check whether two Clusters have the same name or API server. Their contexts are ignored."""
-    return is_same_cluster(replace(one, context=None), other)
+def has_same_name_or_server(one: Cluster, other: Cluster) -> bool:
+    """Check whether two Clusters are certainly the same cluster, without relying on their contexts."""
+    server = _comparable_server(one.destination)
+    return one.name == other.name or (server is not None and server == _comparable_server(other.destination))
 
 
 def routed_targets(declarations: Declarations) -> Iterator[tuple[EffectiveTarget, ClusterRoute]]:

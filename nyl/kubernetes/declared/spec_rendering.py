@@ -31,13 +31,22 @@ from nyl.project.templating.templates import Templates, TemplateText
 # These expressions find `applicationNameTemplate` in a spec's text, in each style of YAML string.
 _NAME_KEY = r"""(["']?applicationNameTemplate["']?[ \t]*:[ \t]*(?:[!&]\S+[ \t]+)*)"""
 """The key and its colon, with any YAML tag or anchor that follows."""
-_QUOTED_NAME = re.compile(_NAME_KEY + r"""((?:\r?\n[ ]+)?(?:"(?:[^"\\]|\\.)*"|'(?:[^']|'')*'))""", re.DOTALL)
+_QUOTED_NAME = re.compile(
+    rf"""(?sx) {_NAME_KEY} (
+        (?:\r?\n[ ]+)?                              # The value may start on the next line.
+        (?: "(?:[^"\\]|\\.)*" | '(?:[^']|'')*' )    # It may contain escaped quotes.
+    )"""
+)
 """Matches `applicationNameTemplate: '{{ release.name }}'`. Captures the key and the value."""
 _BLOCK_NAME = re.compile(
-    rf"^( *){_NAME_KEY}([|>][-+0-9]*[ \t]*(?:#[^\n]*)?(?:\n(?:\1 +[^\n]*|[ \t]*(?=\n)))+)", re.MULTILINE
+    rf"""(?mx) ^([ ]*) {_NAME_KEY} (
+        [|>][-+0-9]* [ \t]* (?:\#[^\n]*)?           # The header, such as `>-`, may have a comment.
+        (?:\n (?: \1[ ]+[^\n]* | [ \t]*(?=\n) ))+   # Each line is indented more than the key, or is blank.
+    )"""
 )
 """Matches `applicationNameTemplate: >-` and the lines under it. Captures the indentation, the key and the value."""
-_PLAIN_NAME = re.compile(rf"""^( *){_NAME_KEY}([^\s"'#|>&*!](?:(?![ \t]\#(?!\}}))[^\n])*)""", re.MULTILINE)
+_YAML_COMMENT_START = r"[ \t]\#(?!\})"  # but not Jinja's `#}`
+_PLAIN_NAME = re.compile(rf"""^( *){_NAME_KEY}([^\s"'#|>&*!](?:(?!{_YAML_COMMENT_START})[^\n])*)""", re.MULTILINE)
 """Matches `applicationNameTemplate: {{ release.name }}` up to a comment. Captures the same three parts."""
 _RAW_TAG = re.compile(r"\{%[-+]?\s*raw\b")
 _FIELDS_WITH_CACHED_LINES = (

@@ -28,7 +28,7 @@ VALUES_PLACE = "`values` of the DeploymentTarget or its Cluster"
 VARIABLE_NAMES = "`values`, `cluster` and `target`"
 """The template variables, as error messages list them."""
 
-_IMPLICIT_NAMESPACE = "argocd"
+_IMPLICIT_ARGOCD = "argocd"
 """The namespace and name of Argo CD in a project that declares no ArgoCDInstance."""
 
 
@@ -65,7 +65,7 @@ def select_target(declarations: Declarations, name: str | None) -> EffectiveTarg
     Raises NYL-TARGET-UNKNOWN and the errors of `effective_target`.
     """
     targets = declarations.targets
-    regular = [target.name for target in targets.values() if not _preview_original(target)]
+    regular = [target.name for target in targets.values() if not _preview_template_name(target)]
     candidates = regular or list(targets)
     if name is None and len(candidates) == 1:
         name = candidates[0]
@@ -119,7 +119,7 @@ def _argocd(declarations: Declarations, target: DeploymentTarget) -> ArgoCDInsta
     instances = declarations.argocd_instances
     if target.argocd is None and not instances:
         return ArgoCDInstance(
-            name=_IMPLICIT_NAMESPACE, namespace=_IMPLICIT_NAMESPACE, cluster=None, catalog_defaults={}, location=None
+            name=_IMPLICIT_ARGOCD, namespace=_IMPLICIT_ARGOCD, cluster=None, catalog_defaults={}, location=None
         )
     if target.argocd is None and len(instances) == 1:
         return next(iter(instances.values()))
@@ -141,7 +141,7 @@ def overlapping_targets(targets: Iterable[DeploymentTarget], own_url: str | None
     """Yield NYL-TARGET-OVERLAP for each pair of overlapping targets. `own_url` is the project's repository.
 
     Both fetch and push URLs are compared, after normalization. Each `pathPrefix` is compared case-insensitively, as on
-    many file systems.
+    many file systems. A target that previews copy needs a whole branch, which only its copies may share.
     """
     seen: list[DeploymentTarget] = []
     for target in sorted(targets, key=lambda target: (target.location, target.name)):
@@ -165,16 +165,18 @@ def _overlap(one: DeploymentTarget, other: DeploymentTarget, own_url: str | None
     other_urls = spellings(other.publication.repository, own_url)
     if urls.isdisjoint(other_urls):
         return False
-    if _preview_original(one) or _preview_original(other):
+    template = _preview_template_name(one)
+    other_template = _preview_template_name(other)
+    if template or other_template:
         # The ApplicationSet that deploys previews would take over the Applications of every other target on their
         # branch. Only previews of the same target can therefore share a branch.
-        return _preview_original(one) != _preview_original(other)
+        return template != other_template
     prefix = _comparable_prefix(one)
     other_prefix = _comparable_prefix(other)
     return prefix.startswith(other_prefix) or other_prefix.startswith(prefix)
 
 
-def _preview_original(target: DeploymentTarget) -> str | None:
+def _preview_template_name(target: DeploymentTarget) -> str | None:
     """For a target that previews copy, and for each of its copies, return that target's name. Otherwise None."""
     return target.name if target.is_template else target.copy_of
 
@@ -185,8 +187,8 @@ def _comparable_prefix(target: DeploymentTarget) -> str:
 
 
 def _overlap_error(one: DeploymentTarget, other: DeploymentTarget) -> NylError:
-    if original := _preview_original(one) or _preview_original(other):
-        rival = other if _preview_original(one) else one
+    if original := _preview_template_name(one) or _preview_template_name(other):
+        rival = other if _preview_template_name(one) else one
         return NylError(
             Code.TARGET_OVERLAP,
             f"{rival.location}: DeploymentTarget {rival.name} publishes to {rival.publication.revision}, so the "

@@ -23,7 +23,7 @@ from nyl.kubernetes.catalog.app_projects import app_project
 from nyl.kubernetes.catalog.applications import ApplicationNames, application, catalog_name
 from nyl.kubernetes.catalog.objects import CatalogContext
 from nyl.kubernetes.catalog.project_rules import permission_warnings
-from nyl.kubernetes.declared.cluster_routes import SharedContext, is_same_server
+from nyl.kubernetes.declared.cluster_routes import SharedContext, has_same_name_or_server
 from nyl.kubernetes.declared.declarations import Declarations, collect_declarations
 from nyl.kubernetes.declared.group_releases import GroupRelease, empty_groups, empty_selector, group_releases
 from nyl.kubernetes.declared.groups import render_groups
@@ -103,7 +103,7 @@ class _Catalogs(Struct, frozen=True):
 
     def _canonical_name(self, cluster: Cluster) -> str:
         """Return the name of the first declared Cluster with the same API server, which may be `cluster` itself."""
-        return next(other.name for other in self.clusters if is_same_server(other, cluster))
+        return next(other.name for other in self.clusters if has_same_name_or_server(other, cluster))
 
     def _conflicts(self, names: Mapping[str, str]) -> list[NylError]:
         """Find conflicts after renaming Clusters. `{"a": "a", "b": "a"}` treats b as a, and skips other Clusters."""

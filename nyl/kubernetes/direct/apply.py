@@ -63,7 +63,8 @@ class Applier(Struct, frozen=True):
         if hook.live:
             deleted = cluster.kubectl.run(KubectlVerb.DELETE, hook.content, "--ignore-not-found", "--timeout=5m")
             cluster.output.append(cluster.check(deleted).stdout)
-        cluster.submit(KubectlVerb.APPLY, [replace(hook, live=None)])  # The task is new, so its field manager is nyl.
+        # Without `live`, `submit` applies the new task as nyl, not as the field manager of the deleted one.
+        cluster.submit(KubectlVerb.APPLY, [replace(hook, live=None)])
         return hook.identity
 
     def _wait_for_tasks(self, tasks: set[ObjectIdentity], seconds: float) -> None:
@@ -96,7 +97,6 @@ class Applier(Struct, frozen=True):
             )
 
     def _wait(self, unfinished: Callable[[], Collection[str]], seconds: float) -> None:
-        """Poll until `unfinished` returns no more names."""
         deadline = time.monotonic() + seconds
         for attempt in attempts(time.sleep, None, Backoff()):
             names = ", ".join(sorted(unfinished()))

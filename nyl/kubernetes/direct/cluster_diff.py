@@ -24,16 +24,17 @@ def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool
     ordinary = []
     may_need_new_crd = []
     for obj in objects:
+        # Namespaces and CRDs were compared above. A Helm install hook that exists is *kept*, and not applied again.
         if obj.schedule.phase is Phase.DEFINITIONS or obj.is_kept:
-            continue  # Namespaces and CRDs were compared above, and an existing install hook is not applied again.
+            continue
         lacks_crd = obj.kind in crd_kinds and not cluster.serves(obj.kind)
-        if obj.is_generated:  # Every apply creates a new one. If that set `differs`, the diff could never be empty.
+        if obj.is_generated:  # It has `generateName`, so it is always new. If it set `differs`, no diff could be empty.
             cluster.output.append(_as_added_file(obj, "created by every apply"))
         elif obj.identity.namespace in missing_namespaces or lacks_crd:
             cluster.output.append(_as_added_file(obj, "new"))
             differs = True
         elif obj.live and obj.schedule.reruns:
-            # `nyl apply` reruns this hook by deleting and recreating it, so it may change an immutable field.
+            # `nyl apply` reruns a hook, such as a Job, by recreating it, so it may change an immutable field.
             differs |= _diff(cluster, [obj], _IMMUTABLE_ERRORS, "replaced")
         elif obj.kind in crd_kinds and definitions_differ:
             # The dry run uses the installed CRD, which may reject an object that the Release's CRD accepts.

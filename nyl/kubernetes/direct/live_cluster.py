@@ -114,8 +114,8 @@ class LiveCluster:
         scopes = self._scopes | declared_scopes(manifests)
         placed = []
         for obj, manifest in zip(objects, manifests, strict=True):
-            is_cluster_scoped = scopes.get(kind_of(manifest.value)) is KindScope.CLUSTER
-            placed.append(_with_namespace(obj, manifest, "" if is_cluster_scoped else namespace))
+            is_namespaced = scopes.get(kind_of(manifest.value)) is not KindScope.CLUSTER
+            placed.append(_with_namespace(obj, manifest, namespace, needs_namespace=is_namespaced and bool(namespace)))
         live = self.get(obj.identity for obj in placed if not obj.is_generated)
         return [replace(obj, live=live.get(obj.identity)) for obj in placed]
 
@@ -171,13 +171,12 @@ def declared_scopes(manifests: Iterable[Manifest]) -> dict[KindName, KindScope]:
     return dict(filter(None, map(declared_scope, manifests)))
 
 
-def _with_namespace(obj: DirectObject, manifest: Manifest, default: str) -> ClusterObject:
-    """Put an object without a namespace in `default`. For a cluster-scoped kind, pass '' to clear the namespace."""
-    is_namespaced = bool(default)
-    namespace = (obj.identity.namespace or default) if is_namespaced else ""
+def _with_namespace(obj: DirectObject, manifest: Manifest, default: str, *, needs_namespace: bool) -> ClusterObject:
+    """Put an object that lacks a namespace in `default`. If it needs none, omit the namespace from its identity."""
+    namespace = (obj.identity.namespace or default) if needs_namespace else ""
     identity = dataclasses.replace(obj.identity, namespace=namespace)
     content = obj.content
-    if is_namespaced and not obj.identity.namespace:
+    if needs_namespace and not obj.identity.namespace:
         metadata = {**manifest.value["metadata"], "namespace": default}
         manifest = replace(manifest, value={**manifest.value, "metadata": metadata})
         content = manifest_bytes(manifest)

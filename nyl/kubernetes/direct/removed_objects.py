@@ -1,7 +1,7 @@
-"""Report the objects that were removed from a Release, but still exist in the cluster.
+"""Find the objects that were removed from a Release, but still exist in the cluster.
 
 `nyl apply` lists the objects of the Release `web` in the ConfigMap `nyl-inventory.web`, and later runs compare that
-list with the Release. The list is only used for this report, so failures to read or write it are warnings.
+list with the Release. The caller only prints the result, so failures to read or write the list are warnings.
 """
 
 import json
@@ -20,11 +20,12 @@ class Inventory:
     def __init__(self, cluster: LiveCluster, release: str, namespace: str, objects: Sequence[ClusterObject]) -> None:
         self._cluster = cluster
         self._identity = ObjectIdentity("", "ConfigMap", namespace, f"nyl-inventory.{release}")
-        # Namespaces are not tracked: they are generated only with --target, and deleting one deletes its contents.
+        # An object with `generateName` has no name to track. Namespaces are not tracked either: nyl adds them only
+        # with --target, and deleting one deletes its contents.
         self._current = {obj.identity for obj in objects if not obj.is_generated and obj.kind != ("", "Namespace")}
         self._recorded: set[ObjectIdentity] | None = None
         """The ConfigMap's list, or None if it could not be read."""
-        self.others: list[ObjectIdentity] = []
+        self.removed: list[ObjectIdentity] = []
         """The objects from earlier applies that still exist in the cluster, but are not among `objects`."""
         try:
             self._read()
@@ -33,7 +34,7 @@ class Inventory:
 
     def save(self) -> None:
         """Add the current objects and drop the deleted ones. An unreadable inventory is left unchanged."""
-        objects = {*self._current, *self.others}
+        objects = {*self._current, *self.removed}
         if self._recorded is None or objects == self._recorded:
             return
         document = {
@@ -49,7 +50,7 @@ class Inventory:
     def _read(self) -> None:
         stored = self._cluster.get([self._identity]).get(self._identity, {})
         recorded = msgspec.json.decode(stored.get("data", {}).get("objects", "[]"), type=set[ObjectIdentity])
-        self.others = sorted(self._cluster.get(recorded - self._current))
+        self.removed = sorted(self._cluster.get(recorded - self._current))
         self._recorded = recorded
 
     def _warn(self, error: object) -> None:

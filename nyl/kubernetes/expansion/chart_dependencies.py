@@ -47,7 +47,8 @@ def with_dependencies(
         cycle = " → ".join(map(str, (*parents, reference)))
         raise NylError(Code.CHART_REFERENCE, f"chart dependencies form a cycle: {cycle}.", "remove one of them")
     chart = load(reference)
-    directory = reference.name if reference.is_remote else chart.directory  # the chart's path in its repository
+    # The chart's path in its repository. For a chart from a remote Git repository, that is the reference's name.
+    directory = reference.name if reference.is_remote else chart.directory
     if reference.origin in PACKAGED or directory.endswith(ARCHIVES):
         return chart
     is_dependency = bool(parents)
@@ -129,6 +130,7 @@ def _dependency_reference(
         raise NylError(Code.PATH_REFUSED, f"{subject} has an absolute path.", "use a path such as `file://../common`")
     if declared.repository.startswith(_FILE_SCHEME):
         path = local_path(declared.repository.removeprefix(_FILE_SCHEME), directory)
+        # In a local reference, a leading `/` means the repository's root.
         return replace(parent, name=path) if parent.is_remote else ChartReference(ChartOrigin.LOCAL, f"/{path}")
     repository = locked.repository if declared.repository.startswith(_ALIAS_PREFIXES) else declared.repository
     version = declared.version if is_exact_version(declared.version) else locked.version

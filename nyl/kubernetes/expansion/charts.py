@@ -106,8 +106,8 @@ class Charts:
         with locate_errors(location):
             return self._once((reference, project.folder, project.files), lambda: with_dependencies(reference, load))
 
-    def inputs(self, reference: ChartReference, project: ExpansionProject, location: Location) -> FoundChart:
-        """Like `chart`, but omit the content of a packaged chart. Its archive is its only input."""
+    def chart_inputs(self, reference: ChartReference, project: ExpansionProject, location: Location) -> FoundChart:
+        """Like `chart`, for a caller that only lists a Release's dependencies. A downloaded archive stays packed."""
         if reference.origin not in PACKAGED:
             return self.chart(reference, project, location)
         with locate_errors(location):

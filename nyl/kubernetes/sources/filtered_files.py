@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
-from nyl.git.attributes import ATTRIBUTES_FILE, content_filters, filter_commands, is_required_filter, may_filter
+from nyl.git.attributes import ATTRIBUTES_FILE, content_filters, filter_commands, is_required_or_encrypting, may_filter
 from nyl.git.repository import Repository
 from nyl.project.files.trees import CommitTree, WorktreeTree
 from nyl.project.unreadable import Unreadable, UnreadableCause
@@ -79,7 +79,7 @@ class _FilterCheck:
 
     def _is_encoded(self, name: str) -> bool:
         stored = self._read(path for path, other in self._filters.items() if other == name).values()
-        return is_required_filter(self._repository, name, lambda: stored) or any(map(_POINTER.match, stored))
+        return is_required_or_encrypting(self._repository, name, lambda: stored) or any(map(_POINTER.match, stored))
 
     def _may_filter(self, directory: str) -> bool:
         if directory not in self._directories:
