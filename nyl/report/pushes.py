@@ -30,9 +30,9 @@ def push_line(report: PushReport) -> str:
 
 def for_terminal(planned: "PushPlan") -> "PushPlan":
     """Omit the list of leaving units and the warnings that only repeat the rows."""
-    from nyl.report.quiet import quieted
+    from nyl.report.quiet import without_redundant_warnings
 
-    report = quieted(planned.report)
+    report = without_redundant_warnings(planned.report)
     sections = tuple(replace(section, leaving=()) for section in report.environments)
     return replace(planned, report=replace(report, environments=sections))
 

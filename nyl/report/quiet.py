@@ -1,7 +1,7 @@
 """Remove the warnings that only repeat a unit's row in a report's table, and merge the warnings about removed units.
 
 Suppose that a commit removes three units. The engine warns about each, and suggests a reconcile that allows its
-teardown. `quieted` leaves one warning, with one command for all three:
+teardown. `without_redundant_warnings` leaves one warning, with one command for all three:
 
     3 units of dev are no longer declared; their teardowns wait for --allow-teardown
 
@@ -43,7 +43,7 @@ _WHY_LEFT = {
 _MAX_LISTED_UNITS = 5
 
 
-def quieted(report: Report) -> Report:
+def without_redundant_warnings(report: Report) -> Report:
     """Return the report as people see it. Its exit code stays the same."""
     return replace(report, environments=tuple(map(_quieted_section, report.environments)))
 

@@ -35,7 +35,7 @@ class TargetForm(StrEnum):
 
 
 class Target(Struct, frozen=True):
-    """A `--report FORM:PATH` file."""
+    """A file to write a report to, from `--report FORM:PATH`."""
 
     path: Path
     form: TargetForm = TargetForm.JSON
@@ -56,11 +56,11 @@ class WrittenReport(Struct, frozen=True):
     unplanned: tuple[str, ...] = ()
     """The units that would run but could not be planned, or whose plan a policy could not check."""
     target: str = ""
-    """The environment to which `nyl promote` promoted. Empty for other commands, and for a rejected promotion."""
+    """The environment, such as `prod`, that `nyl promote` promoted to. Empty unless a promotion was accepted."""
     state_revision: str = ""
-    """With `target`, the commit of nyl's state that identifies the promoted version."""
+    """After a promotion, the commit of nyl's state that identifies the promoted version."""
     sequence: str = ""
-    """With `target`, the promotion's number."""
+    """After a promotion, its number."""
     has_plan: bool = False
     """Whether `nyl reconcile --plan` accepts the report for all of its environments."""
     has_news: bool = True

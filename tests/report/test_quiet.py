@@ -13,7 +13,7 @@ from nyl.engine.model.results import LEFT_OWNERSHIP_SET, Leaving, LeavingEffect,
 from nyl.engine.removal.leaving_reports import leaving_warning
 from nyl.report.findings import worded_diagnostics
 from nyl.report.pushes import for_terminal, plan_chunks
-from nyl.report.quiet import quieted
+from nyl.report.quiet import without_redundant_warnings
 from tests.report.builders import leaver, reconciled, unit, warning
 
 LEAVES = {
@@ -29,12 +29,12 @@ KEPT = {
 
 @pytest.mark.parametrize("report", KEPT.values(), ids=KEPT)
 def test_a_warning_stays_if_it_says_more_than_the_rows(report: Any) -> None:
-    assert quieted(report) == report
+    assert without_redundant_warnings(report) == report
 
 
 def test_people_do_not_read_about_the_ownership_set() -> None:
     leaves = {**LEAVES, "diagnostics": (leaving_warning("dev", LEAVES["leaving"]),)}
-    (kept,) = quieted(reconciled(leaver("db"), exit_hints=(Exit.ERROR,), **leaves)).all_diagnostics
+    (kept,) = without_redundant_warnings(reconciled(leaver("db"), exit_hints=(Exit.ERROR,), **leaves)).all_diagnostics
     assert kept.message == "dev no longer includes 1 unit: db (removed)"
     assert "--fail-on-leaving" not in kept.fix
 
@@ -65,5 +65,5 @@ def test_the_combined_teardowns_of_a_rollback_are_not_a_dry_run() -> None:
 
     leaving = tuple(Leaving(name, LeavingReason.REMOVED, LeavingEffect.TEARDOWN) for name in names)
     report = reconciled(*map(leaver, names), leaving=leaving, diagnostics=tuple(map(pending, names)))
-    (merged,) = quieted(report).all_diagnostics
+    (merged,) = without_redundant_warnings(report).all_diagnostics
     assert list(commands_of(merged.fix)) == [review, command("rollback", "dev", allow_teardown_of=names)]

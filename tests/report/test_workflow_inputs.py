@@ -14,7 +14,7 @@ from nyl.engine.rules.pauses import SourcePosition
 from nyl.engine.run.pauses import PauseChange
 from nyl.project.resources import EnvironmentSource
 from nyl.report.markdown.run_details import MarkdownContext
-from nyl.report.markdown.workflow_hints import for_workflows
+from nyl.report.markdown.workflow_hints import with_commands_as_workflows
 from nyl.state.model.documents import Pause, SourceOverride
 
 PROMOTE = command("promote", path="release", revision="abc", allow_rejected=True, reason=REASON)
@@ -31,7 +31,7 @@ def hint(line: CommandLine | Phrase, workflow: str, inputs: str, branch: str = "
     )
     promoted = EnvironmentReport("prod", redeploy=command("promote", path="release", revision="abc"))
     report = Report(ReportKind.OPERATION, (promoted,), diagnostics=(Diagnostic(Code.USAGE, "", Sentence(line)),))
-    return for_workflows(report, context).diagnostics[0].fix
+    return with_commands_as_workflows(report, context).diagnostics[0].fix
 
 
 def test_a_promotions_path_is_an_argument_in_a_terminal_and_an_input_in_a_workflow() -> None:
@@ -77,7 +77,7 @@ def test_a_hotfix_is_deployed_to_an_earlier_stage_with_an_operation() -> None:
         operations=frozenset({"deploy"}),
         chosen_revisions={"prod": "abc"},
     )
-    [shown] = for_workflows(report, context).all_diagnostics
+    [shown] = with_commands_as_workflows(report, context).all_diagnostics
     assert shown.fix == (
         "the `nyl-operate` workflow with `operation: deploy`, `environment: dev`, `revision: abc`, `reason: <text>`"
     )
@@ -89,7 +89,7 @@ def test_a_rollback_continues_as_a_rollback_even_without_a_form() -> None:
     context = MarkdownContext(
         full_report="https://example.com/run", chosen_revisions={"prod": "abc"}, rollback_range="abc..def"
     )
-    [shown] = for_workflows(report, context).diagnostics
+    [shown] = with_commands_as_workflows(report, context).diagnostics
     assert shown.fix == (
         "`nyl rollback -e prod --revision abc..def --allow-incomplete` or run `nyl rollback -e prod --revision abc`"
     )
@@ -99,7 +99,7 @@ def test_the_fix_of_a_failed_plan_assumes_the_same_promotion() -> None:
     failure = Diagnostic(Code.PLAN_FAILED, "", Sentence(command("plan", "prod")))
     promotion = command("promote", path="release", state_revision="abc")
     report = Report(ReportKind.PLAN, (EnvironmentReport("prod", diagnostics=(failure,), assumes=promotion),))
-    [shown] = for_workflows(report, MarkdownContext(full_report="https://example.com/run")).all_diagnostics
+    [shown] = with_commands_as_workflows(report, MarkdownContext(full_report="https://example.com/run")).all_diagnostics
     assert shown.fix == "`nyl plan -e prod --promote release --state-revision abc`"
 
 

@@ -460,13 +460,13 @@ def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterabl
 def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
     """Print the text that follows the diagnostics: the commands that roll back a failed deployment, and a summary."""
     if view.is_interactive and view.summary is not None:
-        from nyl.report.quiet import quieted
+        from nyl.report.quiet import without_redundant_warnings
         from nyl.report.terminal_layout import terminal_rollbacks
 
         with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal
             if rollbacks := terminal_rollbacks(report):
                 view.write(f"\n{rollbacks}")
-            if summary := view.summary(quieted(report)):
+            if summary := view.summary(without_redundant_warnings(report)):
                 view.write(f"\n{summary}")
         return
     if view.form is Form.TEXT:

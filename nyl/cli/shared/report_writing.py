@@ -101,11 +101,11 @@ def summary_in(environ: Mapping[str, str], report: Report) -> str:
 
 def with_adapted_diagnostics(report: Report, environ: Mapping[str, str], *, is_quiet: bool = False) -> Report:
     """Drop and merge repetitive warnings if `is_quiet`. In nyl's GitHub Action, make the fixes suggest workflows."""
-    # `quieted` merges warnings by the commands in their fixes, so it must run before workflows replace those commands.
+    # Warnings are merged by the commands in their fixes, so this must run before workflows replace those commands.
     if is_quiet:
-        from nyl.report.quiet import quieted
+        from nyl.report.quiet import without_redundant_warnings
 
-        report = quieted(report)
+        report = without_redundant_warnings(report)
     return with_workflow_fixes(report, environ) if ACTION_COMMAND in environ else report
 
 
@@ -117,10 +117,10 @@ def with_workflow_fixes(report: Report, environ: Mapping[str, str]) -> Report:
     if not report.all_diagnostics:
         return report
     from nyl.action.report_context import markdown_context
-    from nyl.report.markdown.workflow_hints import for_workflows
+    from nyl.report.markdown.workflow_hints import with_commands_as_workflows
 
-    # `for_workflows` rewrites the whole report. Take only its diagnostics.
-    rewritten = for_workflows(report, markdown_context(environ))
+    # `with_commands_as_workflows` rewrites the whole report. Take only its diagnostics.
+    rewritten = with_commands_as_workflows(report, markdown_context(environ))
     pairs = zip(report.environments, rewritten.environments, strict=True)
     environment_reports = tuple(replace(old, diagnostics=new.diagnostics) for old, new in pairs)
     return replace(report, environments=environment_reports, diagnostics=rewritten.diagnostics)

@@ -65,7 +65,7 @@ def load_ledger(
     superseded_units: dict[str, frozenset[str]] = {}
     for run, ref in runs.items():
         superseded_units[run] = frozenset(map(renaming.name, _units_with_newer_result(store, snapshot, ref)))
-    renamed_runs = {run: renaming.run(ref) for run, ref in runs.items()}
+    renamed_runs = {run: renaming.rename_run(ref) for run, ref in runs.items()}
     ledger.takeover = take_over(ledger.snapshot, renamed_runs, breaks, superseded_units, now)
     import_without_keys(ledger, units)
     return ledger

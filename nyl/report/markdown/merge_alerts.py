@@ -85,7 +85,7 @@ def pending_destructions_block(outcomes: Sequence[Outcome], base: str, *, qualif
     return _alert(text)
 
 
-def uncompared_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
+def unknown_cause_alert(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
     """Return an alert for the teardowns and destructive plans that nyl could not compare with the branch `base`."""
     names = []
     for outcome in outcomes:
@@ -99,7 +99,7 @@ def uncompared_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool)
     return _alert(text)
 
 
-def automatic_merge_block(outcomes: Sequence[Outcome]) -> Block | None:
+def auto_merge_note(outcomes: Sequence[Outcome]) -> Block | None:
     """Return a note about auto-merge, if merging a pull request can approve a loss of data that it causes."""
     # A merge deploys and approves nothing in an environment that awaits a promotion.
     deployed = (outcome for outcome in outcomes if not outcome.section.awaits_promotion)

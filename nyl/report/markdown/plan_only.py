@@ -4,7 +4,7 @@ Without receipts, nyl would execute every unit as "not deployed yet". Another to
 comment compares them with the base branch instead. For example, if a pull request edits only `api`, then `api` is
 "changed by this pull request", and `db`, whose plan is empty, is unchanged.
 
-`compared_with_base` rewrites the report in that way. `next_step_block` then writes a note for the pull request that
+`compared_with_base` rewrites the report in that way. `first_plan_note` then writes a note for the pull request that
 adds nyl to the project (`introduces_plans`).
 
 The comparison uses these fields of a unit's report:
@@ -40,7 +40,7 @@ def compared_with_base(report: Report) -> Report:
     return replace(report, environments=tuple(sections))
 
 
-def next_step_block(report: Report) -> Block | None:
+def first_plan_note(report: Report) -> Block | None:
     """Return the note for the pull request that introduces nyl's plans, if this is the one.
 
     `report` is the result of `compared_with_base`.

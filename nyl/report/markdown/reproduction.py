@@ -27,8 +27,8 @@ def reproduction_block(report: Report, context: MarkdownContext) -> Block | None
         return None
     summary = "Source and steps to reproduce" if report.kind in _COMMANDS else "Source and current status"
     body = joined([_ids_text(sections, context), _reproduce_commands(report, sections, context)])
-    text = folded(summary, body)
-    return Block(Rank.ORIGIN, lambda: text, Part.ORIGIN, times=len(sections))
+    # If the comment is too long for this block, its notice says that it omits "the source of 2 environments".
+    return Block.of_text(Rank.ORIGIN, folded(summary, body), if_omitted=(len(sections), Part.ORIGIN))
 
 
 def _has_source_to_show(section: EnvironmentReport) -> bool:
@@ -109,4 +109,5 @@ def _needs_preview_option(report: Report) -> bool:
         return False
     has_provisional_plans = any(unit.forecast for section in report.environments for unit in section.units)
     lacks_state = any(diagnostic.code is Code.STATE_MISSING for diagnostic in report.all_diagnostics)
-    return report.is_plan_only or has_provisional_plans or lacks_state
+    is_never_deployed = report.is_plan_only  # the project has no state, and uses nyl only for its plans
+    return is_never_deployed or has_provisional_plans or lacks_state

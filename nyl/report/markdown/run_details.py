@@ -9,7 +9,7 @@ class MarkdownContext(Struct, frozen=True):
     """The pull request and the workflow run. Unknown values are ''."""
 
     head: str = ""
-    """The pull request's head commit."""
+    """The pull request's head commit. `base` is its base commit, on the branch `base_branch`."""
     base: str = ""
     full_report: str = ""
     """The URL of the run, which has the log and the untruncated report."""
@@ -23,7 +23,7 @@ class MarkdownContext(Struct, frozen=True):
     workflow_inputs: Mapping[str, frozenset[str]] = {}
     """The inputs of each generated workflow. A workflow from an earlier nyl release has fewer inputs."""
     branch: str = ""
-    """The run's branch, or the one that its pull request targets."""
+    """The run's branch. Unlike `base_branch`, which it equals in a pull request, it is also set for other runs."""
     release_branches: Mapping[str, frozenset[str]] = {}
     """The branches that each generated workflow runs from, in addition to the default branch."""
     is_preview_job: bool = False
@@ -34,9 +34,9 @@ class MarkdownContext(Struct, frozen=True):
     ignores_pauses: bool = False
     """Whether the workflows are from an earlier nyl release that deploys every merge, even after a rollback."""
     pipelines: Mapping[str, str] = {}
-    """The pipeline of each environment, if `nyl-reconcile` can be limited to one."""
+    """Each environment's group in `github.pipelines`, as in `{"prod": "shop"}`, if `nyl-reconcile` can deploy one."""
     rollback_range: str = ""
-    """In the operation `rollback`, the restored and the broken commit as `GOOD..BAD`, for a run that continues it."""
+    """`a1..b2` if the operation `rollback` restores `a1` in place of `b2`. The report suggests it for the next run."""
 
     @property
     def is_rollback(self) -> bool:

@@ -12,7 +12,7 @@ from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.shipments import commit_lists, shipment_notes
 
 
-def shipment_blocks(sections: Sequence[EnvironmentReport], context: MarkdownContext) -> Iterator[Block]:
+def commit_list_blocks(sections: Sequence[EnvironmentReport], context: MarkdownContext) -> Iterator[Block]:
     """Yield each distinct list of these environments. One that only some of them have starts with their names."""
     environments: dict[Shipment, list[str]] = {}
     for section in sections:
@@ -24,9 +24,9 @@ def shipment_blocks(sections: Sequence[EnvironmentReport], context: MarkdownCont
             yield Block(Rank.COMMITS, partial(joined, [scope, text]), Part.COMMITS)
 
 
-def folded_shipment_blocks(sections: Sequence[EnvironmentReport], context: MarkdownContext) -> Iterator[Block]:
+def folded_commit_list_blocks(sections: Sequence[EnvironmentReport], context: MarkdownContext) -> Iterator[Block]:
     """Collapse the lists of a promotion. A workflow shows its plan below, whose alerts must stay in view."""
-    for block in shipment_blocks(sections, context):
+    for block in commit_list_blocks(sections, context):
         yield Block(block.rank, partial(folded, "Commits in this promotion", block.full), block.tells)
 
 

@@ -3,12 +3,14 @@
 The *shown record* is a hidden line near the end of the comment: `<!-- nyl:shown v1 BASE64 -->`.
 
 1. `shown_line` writes it from the parts of the plan that fit into the comment.
-2. `with_first_shown` adds the time at which each change first appeared. A loss of data counts as approved only if a
-   person consented to the merge after that time. The comment's own time cannot serve, because every push rewrites it.
+2. `with_first_shown` adds the time at which each change first appeared.
 3. After the merge, the Action reads it with `read_shown`, and passes it to `nyl reconcile --shown`.
 
-Suppose that an earlier merge left the deletion of a bucket waiting. The base branch plans that deletion too, so it is
-*pending*. The record lists it apart from the pull request's *own* changes, and the merge does not approve it.
+Suppose that a person enables auto-merge, and a later push adds the deletion of a database. They have not seen it, so
+the merge must not approve it. That needs the time from step 2, because every push changes the comment's own time.
+
+Or suppose that an earlier merge left the deletion of a bucket waiting. The base branch plans that deletion too, so it
+is *pending*. The record lists it apart from the pull request's *own* changes, and the merge does not approve it.
 """
 
 import re
@@ -35,30 +37,27 @@ Displayed = tuple[str, str, ShownUnit]
 
 
 class Replacements(Struct, frozen=True, omit_defaults=True):
-    """Identifies the resources that a unit's replacements create. A merge does not approve ones with other values."""
+    """Identifies the new resources in a unit's planned replacements.
+
+    If the comment showed `db` being replaced by version 15, the merge does not approve a replacement by version 16.
+    """
 
     inputs: str | None = None
-    """A hash of the inputs, usually the execution key.
-
-    If a provisional plan does not know the new values, it hashes only the spec and files, not the producers' outputs.
-    """
+    """A hash of the unit's inputs."""
     targets: dict[str, str] = {}
     """A digest of each new resource's values, by address."""
 
     @classmethod
     def of(cls, unit: UnitReport) -> "Replacements":
-        """Describe a planned unit.
-
-        A unit with a provisional plan has a `forecast`. Its `provisional_values` are the inputs that had to be assumed,
-        or are unknown, because a producer has not run yet.
-        """
+        """Describe a planned unit, with the most exact hash of its inputs that is known."""
         targets = replacement_targets(unit.resources or (), unit.resource_values)
-        if unit.forecast is None:
+        provisional_plan = unit.forecast
+        if provisional_plan is None:
             return cls(unit.execution_key, targets)
-        knows_new_values = not unit.forecast.provisional_values and bool(unit.resource_values)
-        if not knows_new_values:
-            return cls(unit.inputs_digest, targets)
-        return cls(unit.forecast.execution_key, targets)
+        has_guessed_inputs = bool(provisional_plan.provisional_values)  # outputs of a producer that has yet to run
+        if has_guessed_inputs or not unit.resource_values:
+            return cls(unit.inputs_digest, targets)  # This covers the spec and files, but not the producers' outputs.
+        return cls(provisional_plan.execution_key, targets)  # the key that the unit will have after its producers ran
 
 
 class ShownEnvironment(Struct, frozen=True):
@@ -70,7 +69,7 @@ class ShownEnvironment(Struct, frozen=True):
     """The shown changes that the pull request causes."""
     replacements: dict[str, Replacements] = {}
     pending: tuple[str, ...] = ()
-    """The units whose shown changes are all pending. They are not in `units`."""
+    """The names of the fully pending units, which have no own changes. They are not in `units`."""
     uncompared: tuple[str, ...] = ()
     """The units that could not be compared with the base branch. They are not in `units` either."""
     pending_destructions: dict[str, PendingDestructions] = {}
@@ -86,8 +85,8 @@ class ShownEnvironment(Struct, frozen=True):
 
     def displayed(self, unit: str) -> ShownUnit:
         """Return all that the comment shows for a unit: its own changes, followed by its pending ones."""
-        pending = self.pending_destructions.get(unit)
-        return self.units.get(unit, ShownUnit()) | ShownUnit(resources=pending.resources if pending else ())
+        pending_changes = self.pending_destructions[unit].resources if unit in self.pending_destructions else ()
+        return self.units.get(unit, ShownUnit()) | ShownUnit(resources=pending_changes)
 
     def changes(self) -> list[tuple[str, Change]]:
         """Return each unit and change. The order is part of the record's format, because `since` follows it."""
@@ -102,18 +101,17 @@ class ShownEnvironment(Struct, frozen=True):
         return {change: min(time, last_edit) for change, time in zip(changes, self.since, strict=True)}
 
     def comment_on(self, unit: str, number: int) -> PlanComment:
-        """Return one unit's part of the shown record of pull request `number`.
-
-        In the result, `on_base` marks an entirely pending unit, and `pending` has the changes of a partly pending one.
-        """
+        """Return one unit's part of the shown record of pull request `number`."""
+        is_fully_pending = unit in self.pending
+        pending_changes = self.pending_destructions.get(unit)
         replacements = self.replacements.get(unit, Replacements())
         return PlanComment(
             number,
             own=self.units.get(unit, ShownUnit()),
-            pending=self.pending_destructions.get(unit),
+            pending=pending_changes,
             inputs=replacements.inputs,
             targets=replacements.targets,
-            on_base=unit in self.pending,
+            on_base=is_fully_pending,
             is_uncompared=unit in self.uncompared,
         )
 
@@ -174,6 +172,7 @@ def with_first_shown(comment: str, now: int, limit: int, *, replaced: str = "", 
     if len(dated.encode()) > limit and (plan_summary := read_record(dated)):
         without_summary = dated.rstrip().removesuffix(last_line(dated))
         dated = with_record(without_summary, plan_summary, limit)
+    # If the times do not fit, each change counts as first shown at the comment's last edit, which never approves more.
     return dated if len(dated.encode()) <= limit else comment
 
 
@@ -187,28 +186,26 @@ def _record_line(record: ShownRecord) -> str:
 
 
 def _shown_environment(environment: EnvironmentReport, shown_by_unit: Mapping[str, ShownUnit]) -> ShownEnvironment:
-    """Separate the pull request's own changes from the pending ones.
-
-    A unit's `on_base` is set if all of its work is pending. If only a part is, `pending` has those destructions.
-    """
+    """Separate the pull request's own changes from the pending ones."""
     plans = [plan for plan in environment.units if plan.unit in shown_by_unit]
+    fully_pending_units = tuple(plan.unit for plan in plans if plan.on_base)
     with_own_changes = [plan for plan in plans if not (plan.on_base or plan.is_uncompared)]
     own_changes = {plan.unit: shown_by_unit[plan.unit] for plan in with_own_changes}
     pending_destructions = {}
     for plan in with_own_changes:
-        if plan.pending is None:
+        if plan.pending is None:  # None of this unit's destructions are pending.
             continue
         shown = shown_by_unit[plan.unit]
         all_pending = set(plan.pending.resources)
         own = tuple(change for change in shown.resources if change not in all_pending)
-        pending = tuple(change for change in shown.resources if change in all_pending)
+        pending_changes = tuple(change for change in shown.resources if change in all_pending)
         own_changes[plan.unit] = replace(shown, resources=own)
-        pending_destructions[plan.unit] = replace(plan.pending, resources=pending)
+        pending_destructions[plan.unit] = replace(plan.pending, resources=pending_changes)
     return ShownEnvironment(
         environment.project,
         units=own_changes,
         replacements={plan.unit: Replacements.of(plan) for plan in with_own_changes},
-        pending=tuple(plan.unit for plan in plans if plan.on_base),
+        pending=fully_pending_units,
         uncompared=tuple(plan.unit for plan in plans if plan.is_uncompared),
         pending_destructions=pending_destructions,
     )

@@ -182,9 +182,10 @@ def _unreadable_refs(access: StateAccess, fetched: RefTips) -> Iterator[NylError
 
 
 def _check_histories(access: StateAccess, desired: str, observed: str) -> Iterator[CheckedHistory]:
-    yield check_history(access, access.refs.desired, desired, READ_DESIRED)
+    # A commit's `read_trailer` specifies the commit that its run read, which must include the previous change.
+    yield check_history(access, access.refs.desired, desired, read_trailer=READ_DESIRED)
     if not access.refs.shared:  # Otherwise, one branch has both the desired and the observed documents.
-        yield check_history(access, access.refs.observed, observed, READ_OBSERVED)
+        yield check_history(access, access.refs.observed, observed, read_trailer=READ_OBSERVED)
 
 
 def raw_documents(access: StateAccess, snapshot: StateSnapshot) -> dict[str, Any]:

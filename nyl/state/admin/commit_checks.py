@@ -66,7 +66,7 @@ def _commit_problem(
         is_root = index == 0
         return None if is_root else "changes state documents but was not written by nyl"
     read_commit = record.trailers.get(read_trailer)
-    if read_commit is None:
+    if read_commit is None:  # For example, the commit of `nyl state init` had no earlier state to read.
         return None
     # The run must have read the previous change, or a later commit that precedes this one.
     if read_commit in index_of and previous_index <= index_of[read_commit] < index:

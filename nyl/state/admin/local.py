@@ -31,7 +31,7 @@ class LocalWork(Struct, frozen=True):
     ahead: Mapping[str, str] = {}
     """State ref -> tip, for refs with unpublished commits."""
     claim: LeaseAssessment | None = None
-    """Which run has the local lease, and whether it is alive (not a unit's claim). None without a lease or run."""
+    """The assessment of the local lease: which run has it, and whether it is alive. None without a lease or run."""
     lease: Lease | None = None
     runs: Mapping[str, RunRef] = {}
     """The local runs whose results are not in a state commit yet. While a run may be alive, that is all of them."""

@@ -3,12 +3,12 @@
 Suppose that `nyl reconcile --local` has committed to the clone's own state refs, the *local copy*, during an outage.
 `publish` finds that `LocalWork`, and chooses a route:
 
-    There is no local work           push nothing, but wait until a broken lease on the remote is imported
+    There is no local work           push nothing
     The remote has no state          push without the lease
     The remote has no new commits    push under the remote's lease, so that no run starts from outdated state
-    The remote has new commits       push nothing, and return `has_diverged`; `diverged.py` then publishes it as runs
+    The remote has new commits       push nothing, and return `has_diverged`
 
-A lease is *broken* after `nyl lease break`, until another run imports the results of the dead run that had it.
+In the last case, the caller converts the local commits to run refs, whose results the next reconcile imports.
 """
 
 from collections.abc import Mapping
@@ -51,14 +51,16 @@ class Published(Struct, frozen=True):
 def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -> Published:
     """Push local work to the remote atomically, then remove it from the local copy.
 
-    `online` is the remote's store, whose dead runs are not imported. Nothing is written after a push error, or after:
+    `online` is the remote's store. Its dead runs are left for a later import. Raises, without writing anything:
 
     * NYL-LEASE-HELD: a local or remote run is in progress.
-    * NYL-LEASE-BROKEN: the local lease is broken. If there is nothing to publish, the remote's lease counts too.
+    * NYL-LEASE-BROKEN: `nyl lease break` was used on the local lease or, without local work, on the remote's.
     * NYL-STATE-DIVERGED: the remote has lost commits.
+    * NYL-PUSH-REFUSED: the remote rejected the push.
     """
     access = online.access
-    work = local_work(access, access.seen.remembered_tips())
+    last_seen_tips = access.seen.remembered_tips()  # the remote's state refs when nyl last fetched or pushed them
+    work = local_work(access, last_seen_tips)
     check_no_local_run(access.refs, work)
     if work.is_nothing:
         await_import(online, request, wait)
@@ -72,7 +74,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     else:
         session = online.take(request, wait)
         try:
-            if request.given_up():
+            if request.given_up():  # The command was cancelled while it took the lease.
                 raise operation_cancelled(access.refs.environment, request.operation)
             published = _push_under_lease(access, session)
         finally:
@@ -84,14 +86,14 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
 
 
 def await_import(online: StateStore, request: "RunRequest", wait: timedelta | None) -> None:
-    """If the remote's lease is broken, wait up to `wait` for its dead run to be imported. Raises NYL-LEASE-BROKEN.
+    """Raise NYL-LEASE-BROKEN if the remote's lease is broken, unless its dead run is imported within `wait`.
 
-    Do not call this while there is unpublished work. That work stops this clone's other commands, so the user could
-    not run the `nyl recover` that the error suggests.
+    After `nyl lease break`, commands stop until `nyl recover` or a reconcile has imported the run that had the lease.
+    `publish` must not stop while it has local work, because that work blocks `nyl recover` in this clone.
     """
     access = online.access
     if breaks_of(access.lease(access.fetch_tips())):
-        # With `imports=False`, `take` cannot get a broken lease. It waits until another run has imported the dead run.
+        # The lease itself is not needed. With `imports=False`, `take` does the waiting, and raises the error.
         online.take(replace(request, imports=False), wait).release()
 
 
@@ -99,7 +101,7 @@ def _push_under_lease(access: StateAccess, session: "Session") -> Published:
     snapshot = session.snapshot
     refs = access.refs
     remote_tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
-    work = local_work(access, remote_tips)  # again, because `publish` compared with the remembered tips
+    work = local_work(access, remote_tips)  # again, because `publish` compared with tips that may be outdated
     is_fast_forward = all(is_ancestor(access.repository, remote_tips[ref], [tip]) for ref, tip in work.ahead.items())
     if not is_fast_forward:
         return Published(remote_tips, has_diverged=True)
@@ -141,8 +143,8 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
         *map(refs.evidence, local.of_runs(RunRefKind.EVIDENCE)),
     }
     updates = [RefUpdate(ref, commit, None) for ref, commit in local.commits.items() if ref in refs_to_publish]
-    # The last local run may have died between its transition commit and its cleanup. Its lease is then LANDED. The
-    # cleanup would have turned the run refs of the `retired` runs into evidence refs, so publish them as those.
+    # A LANDED lease means that the last local run pushed its transition commit, and died before its cleanup. `retired`
+    # lists the runs that it imported and wanted to keep as evidence. Publish their run refs as evidence refs.
     if work.lease and work.lease.state is LeaseState.LANDED:
         run_tips = local.of_runs(RunRefKind.RUNS)
         updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in work.lease.retired if run in run_tips]

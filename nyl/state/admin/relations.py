@@ -16,7 +16,7 @@ from nyl.state.storage.codec import Origin, corrupt
 
 
 class LocatedDocument(Struct, frozen=True):
-    """A decoded document with the unit name and the artifact or observation name from its path."""
+    """A decoded document, with the names in its file path. `name` is an artifact, observation or PromotionPath."""
 
     unit: str
     name: str
@@ -33,7 +33,7 @@ def relation_problems(entries: list[LocatedDocument]) -> Iterator[NylError]:
     desired = {entry.unit: entry.document for entry in entries if isinstance(entry.document, DesiredUnit)}
     observed = {entry.unit: entry.document for entry in entries if isinstance(entry.document, ObservedUnit)}
     first_unit_by_uid: dict[str | None, str] = {}
-    first_path_by_sequence: dict[int, str] = {}
+    promotion_path_by_sequence: dict[int, str] = {}
     for entry in entries:
         match document := entry.document:
             case DesiredUnit():
@@ -47,8 +47,8 @@ def relation_problems(entries: list[LocatedDocument]) -> Iterator[NylError]:
             case Attestations() if entry.unit != ENVIRONMENT_SCOPE and entry.unit not in observed:
                 yield corrupt(entry.origin, "the unit has no observed document")
             case PromotionRecord():
-                first_path = first_path_by_sequence.setdefault(document.sequence, entry.name)
-                yield from _promotion_problems(entry, document, first_path)
+                first_promotion_path = promotion_path_by_sequence.setdefault(document.sequence, entry.name)
+                yield from _promotion_problems(entry, document, first_promotion_path)
 
 
 def _uid_problems(origin: Origin, desired: DesiredUnit, first_unit_with_uid: str) -> Iterator[NylError]:
@@ -100,9 +100,11 @@ def _observation_problems(
         yield corrupt(entry.origin, "its `executionKey` does not match the unit's receipt")
 
 
-def _promotion_problems(entry: LocatedDocument, record: PromotionRecord, first_path: str) -> Iterator[NylError]:
-    """Check a record. `first_path` is the first PromotionPath whose record has the same sequence number."""
+def _promotion_problems(
+    entry: LocatedDocument, record: PromotionRecord, first_promotion_path: str
+) -> Iterator[NylError]:
+    """Check a record. `first_promotion_path` is the first one whose record has the same sequence number."""
     if record.path != entry.name:
         yield corrupt(entry.origin, f"its path {record.path} does not match its file name")
-    if first_path != entry.name:
-        yield corrupt(entry.origin, f"the record of {first_path} has the same sequence")
+    if first_promotion_path != entry.name:
+        yield corrupt(entry.origin, f"the record of {first_promotion_path} has the same sequence")

@@ -60,18 +60,17 @@ class Dropped(Struct, frozen=True):
 def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Dropped:
     """Move local work to a backup ref in one transaction, without contacting the remote.
 
-    `access` reads the remote's state, and `local` reads the local copy as a --local command does. Each has its own
-    *marker* refs, which remember the commits that it has seen, so that it can detect a rewritten history.
+    Both arguments use the same clone: `access` as a normal command does, and `local` as a --local command does.
 
     Raises the errors of `check_no_local_run`, NYL-PUSH-REFUSED if a state ref is checked out, and NYL-STATE-IN-USE if
     another environment's work would be dropped too.
     """
-    # `git fetch` or another environment's command may have fetched newer tips. Their commits are not local work.
-    remote_tips = access.seen.newest_known_tips()
+    # Local work is whatever the clone has beyond the remote's tips, as last fetched by nyl or by `git fetch`.
+    fetched_tips = access.seen.newest_known_tips()
     clone_refs = EmbeddedRemote(access.repository)  # Its `push` updates this clone's refs.
-    work = local_work(access, remote_tips)
-    # If the markers of `local` remained, the next --local run would report the reset as a rewritten history. They are
-    # deleted even without work, because the user may have deleted the local refs with Git.
+    work = local_work(access, fetched_tips)
+    # Marker refs remember the commits that --local commands have seen. If they remained, the next one would report a
+    # rewritten history. They are deleted even without work, because the user may have deleted the local refs with Git.
     marker_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
     check_no_local_run(access.refs, work)
     if work.is_nothing:
@@ -79,17 +78,19 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
         return Dropped()
 
     local.check_movable()  # Raises if a state ref is checked out.
-    commits = commits_beyond(access.repository, work.ahead, remote_tips)
+    unpublished_tips = work.ahead  # state ref -> tip, for the state refs that have unpublished commits
+    commits = commits_beyond(access.repository, unpublished_tips, fetched_tips)
     transitions = [parse_transition(access.message(commit)) for commit in commits]
     _check_other_environments(access, work, transitions, request)
 
     # Back up and delete the environment's local refs, except for the state refs without unpublished commits.
-    published_refs = set(access.refs.state) - work.ahead.keys()
-    dropped_tips = {ref: commit for ref, commit in work.tips.commits.items() if ref not in published_refs}
+    all_local_tips = work.tips.commits  # ref -> tip, including the lease and the run refs
+    published_refs = {ref for ref in access.refs.state if ref not in unpublished_tips}
+    dropped_tips = {ref: commit for ref, commit in all_local_tips.items() if ref not in published_refs}
     backup_ref = f"{_BACKUPS}/{access.refs.environment}/{new_id()}"
     backup = RefUpdate(backup_ref, new=_write_backup(access, request, dropped_tips), expected=None)
     work_deletions = [RefUpdate(ref, new=None, expected=commit) for ref, commit in dropped_tips.items()]
-    faults.point("before push of reset")
+    faults.point("before push of reset")  # Tests can inject a crash at such a point.
     result = clone_refs.push([backup, *work_deletions, *marker_deletions])
     faults.point("after push of reset")
     if not result.accepted:

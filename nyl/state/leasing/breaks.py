@@ -3,8 +3,8 @@
 Suppose that a reconcile of `dev` was killed, and its lease lasts for another hour:
 
 1. `nyl lease break` calls `break_lease`, which marks the lease as broken. A `Break` in it says who did that and why.
-2. The next run takes over the lease, with the `Break` in its field `taken_over`. It imports the dead run, and records
-   the break in its transition commit.
+2. The next run takes over the lease, imports the dead run, and records the break in its transition commit. Until
+   then, the lease's field `taken_over` lists the unrecorded breaks.
 
 If a missing, moved or diverged state prevents step 2, `nyl recover` calls `release_broken` instead.
 """
@@ -42,11 +42,10 @@ def break_lease(
     check: Callable[[RefTips], None] = lambda _: None,
     run: str | None = None,
 ) -> Lease | None:
-    """Mark the lease as broken and return it, or return None if the environment is not held.
+    """Mark the lease as broken and return it, or return None if no run has the lease.
 
-    Takes two round trips. `check` receives the fetched refs, and can reject the break by raising. Raises
-    NYL-LEASE-UNBREAKABLE if the lease is already broken, or if its holder is not `run`, which defaults to the holder in
-    the first fetch.
+    `run` is the expected holder, by default the present one. `check` receives the fetched refs, and can raise to reject
+    the break. Takes two round trips. Raises NYL-LEASE-UNBREAKABLE if the lease is already broken or has another holder.
     """
     refs = access.refs
     fetched = access.fetch_tips()
@@ -56,7 +55,7 @@ def break_lease(
         now = access.clock.now()
         lease_commit = fetched.lease
         lease = access.coordination.lease(lease_commit) if lease_commit else None
-        held_lease = _lease_to_break(refs, lease, access.coordination.runs(fetched, {}), now)
+        held_lease = _lease_to_break(refs, lease, access.coordination.runs(fetched, known={}), now)
         if held_lease is None:
             return None
         # Remember the first holder, so that a retry never breaks the lease of a run that started in the meantime.
@@ -81,7 +80,7 @@ def break_lease(
 def _lease_to_break(refs: StateRefs, lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> Lease | None:
     """Return the lease to break, reconstructing it for a live run whose lease ref was deleted.
 
-    Returns None if the environment is not held. Raises NYL-LEASE-UNBREAKABLE if the lease is already broken.
+    Returns None if no run has the lease. Raises NYL-LEASE-UNBREAKABLE if the lease is already broken.
     """
     if lease is not None and lease.state is LeaseState.HELD:
         return lease
@@ -106,8 +105,9 @@ def _lease_to_break(refs: StateRefs, lease: Lease | None, runs: Mapping[str, Run
 
 def _mark_broken(held_lease: Lease, fetched_lease: Lease | None, new_break: Break) -> Lease:
     """Return the lease marked as broken. Earlier breaks that no state commit records yet stay in `taken_over`."""
-    earlier = tuple(previous for previous in breaks_of(fetched_lease) if previous.run != new_break.run)
-    return replace(successor(held_lease, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
+    earlier_breaks = tuple(previous for previous in breaks_of(fetched_lease) if previous.run != new_break.run)
+    broken_lease = successor(held_lease, LeaseState.BROKEN)
+    return replace(broken_lease, nonce=new_nonce(), broken=new_break, taken_over=earlier_breaks)
 
 
 def _already_broken_error(refs: StateRefs, broken: Break) -> NylError:
@@ -141,26 +141,28 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     Returns the IDs of those runs, or no IDs if the lease was not broken. Raises the errors of `take`, and
     NYL-PUSH-REFUSED if the lease cannot be deleted, which leaves it broken.
     """
-    # Taking the lease fails if a live run has it. `grant.position` has this command's own lease and run record, and
-    # `grant.runs` has the dead runs.
+    # 1. Take the lease. That fails if a live run has it, and otherwise finds the dead runs.
     grant = take(access, request, wait)
+    taken, runs_to_import = grant.position, grant.runs
     now = access.clock.now()
     committer = Committer(request.identity, now)
-    if not grant.position.lease.taken_over:  # The replaced lease had no break to record.
-        withdraw_quietly(access, committer, grant.position, grant.runs)  # gives up the lease again
+    unrecorded_breaks = taken.lease.taken_over
+    if not unrecorded_breaks:
+        withdraw_quietly(access, committer, taken, runs_to_import)  # gives the lease back
         return ()
+    # 2. Delete the lease, and write its breaks to a run record in the same push.
     records = _records_after_break(grant, now)
-    run_updates = _commit_records(access, committer, records, grant.runs)
-    lease_deletion = RefUpdate(access.refs.lease, None, grant.position.lease_commit)
+    run_updates = _commit_records(access, committer, records, runs_to_import)
+    lease_deletion = RefUpdate(access.refs.lease, new=None, expected=taken.lease_commit)
     result = access.push([lease_deletion, *run_updates], "release")
     if not result.accepted:
-        # A run that is alive after all may have moved its ref. Leave the run refs as they are.
+        # 3. A run that is alive after all may have moved its ref. Delete only the lease, although its breaks are lost.
         result = access.push([lease_deletion], "release")
         # Check with a fetch, because the push may have succeeded without a response.
-        if not result.accepted and access.fetch_tips().lease == grant.position.lease_commit:
-            withdraw_quietly(access, committer, grant.position, grant.runs)
+        if not result.accepted and access.fetch_tips().lease == taken.lease_commit:
+            withdraw_quietly(access, committer, taken, runs_to_import)  # restores the broken lease
             raise push_refused(access.refs, result, access.remote.description)
-    return tuple(sorted({*records, *grant.runs}))
+    return tuple(sorted({*records, *runs_to_import}))
 
 
 def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
@@ -198,7 +200,7 @@ def _record_from_lease(grant: Grant, now: Instant) -> RunRecord:
 def _commit_records(
     access: StateAccess, committer: Committer, records: Mapping[str, RunRecord], runs: Mapping[str, RunRef]
 ) -> list[RefUpdate]:
-    """Commit each record on top of its run ref, or as a new one, and return the ref updates to push."""
+    """Commit each record, and no other files, on its existing or new run ref. Return the ref updates to push."""
     parents = {run: ref.commit for run, ref in runs.items()}
     specs = [committer.run(record, {}, (parents[run],) if run in parents else ()) for run, record in records.items()]
     commits = zip(records, access.writer.write(specs), strict=True)

@@ -10,6 +10,9 @@ its *signals ref*, to which `nyl hold` pushes holds during a run. The caller cho
 
 A hold can arrive at any time. It moves the signals ref, so that the push fails instead of deleting the hold.
 `release_for_import` then pushes again and keeps that ref. The other methods leave all refs as they are.
+
+If the run took over after `nyl lease break`, and ends without the transition commit that records the break, the push
+restores the broken lease instead of deleting it. The next run then records the break.
 """
 
 from collections.abc import Mapping
@@ -18,7 +21,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.git.updates import RefUpdate
-from nyl.state.leasing.grants import Consumed, Grant, Handover, Position, lease_after
+from nyl.state.leasing.grants import Consumed, Grant, Handover, lease_after
 from nyl.state.leasing.outage import check_refusals
 from nyl.state.leasing.run_refs import OwnRefs
 from nyl.state.model.documents import Hold
@@ -36,13 +39,16 @@ class Released(Struct, frozen=True):
     late_holds: Mapping[str, Hold] = {}
     """The holds that arrived after the run's last fetch, by unit."""
     error: NylError | None = None
-    """Set if the release failed after the transition commit. The refs that remain block no other run."""
+    """Set by `Session` if the release failed after the transition commit. The remaining refs block no other run."""
     ended: bool = True
     """False if `late_holds` prevented the release. The run must record them in a transition, and release again."""
 
 
 class LeaseRelease:
-    """Releases a run's lease. The caller updates the public attributes when it pushes a transition commit."""
+    """Releases a run's lease. The caller updates the public attributes when it pushes a transition commit.
+
+    `own.position` has the commits at which the run expects its refs. `grant` has what it fetched with the lease.
+    """
 
     def __init__(self, access: StateAccess, own: OwnRefs, grant: Grant) -> None:
         self._access = access
@@ -62,67 +68,59 @@ class LeaseRelease:
         If the command continues with another environment, `handover` adds that environment's lease to the same push.
         """
         known_holds = dict(self._own_refs.holds)
-        ended = self._release(self._own_refs.position, keep_run_ref=False, keep_signals=False, handover=handover)
-        return Released(late_holds=_new_holds(known_holds, self._own_refs.holds), ended=ended)
+        is_released = self._release(keep_run_ref=False, keep_signals=False, handover=handover)
+        return Released(late_holds=_new_holds(known_holds, self._own_refs.holds), ended=is_released)
 
     def release_keeping_late_holds(self) -> Released:
         """Release the lease and delete the run ref. Keep the signals ref for holds that the transition lacks."""
         unrecorded_holds = _new_holds(self.committed_holds, self._own_refs.holds)
         # If a hold prevents this, the refs can stay: after the transition commit, the lease blocks no other run.
-        self._release(self._own_refs.position, keep_run_ref=False, keep_signals=bool(unrecorded_holds))
+        self._release(keep_run_ref=False, keep_signals=bool(unrecorded_holds))
         return Released()
 
     def release_for_import(self) -> Released:
         """Release the lease, but keep the run ref, marked finished, and any holds for the next run to import."""
-        finished = self._own_refs.write_finished_run()
         # This always releases or raises, because a new hold only makes it keep the signals ref.
-        self._release(finished, keep_run_ref=True, keep_signals=bool(self._own_refs.holds))
+        self._release(keep_run_ref=True, keep_signals=bool(self._own_refs.holds))
         return Released()
 
-    def _release(
-        self, final: Position, keep_run_ref: bool, keep_signals: bool, handover: Handover | None = None
-    ) -> bool:
-        """Release the lease, or return False if new holds prevent that. `final` has the last commits of the refs."""
-        new_run_commit = final.run_tip if keep_run_ref else None
-        if not self._push_release(new_run_commit, keep_signals, handover):
-            return False
-        self._own_refs.adopt(final)
-        self.is_released = True
-        return True
-
-    def _push_release(self, new_run_commit: str | None, keep_signals: bool, handover: Handover | None) -> bool:
-        """Push the release, and retry after a failure. Return False if new holds prevented it.
-
-        `new_run_commit` is the run ref's final commit, or None to delete that ref.
-        """
+    def _release(self, *, keep_run_ref: bool, keep_signals: bool, handover: Handover | None = None) -> bool:
+        """Push the release, and retry after a failure. Return False if new holds prevented it."""
         own_refs = self._own_refs
+        final_position = own_refs.position
+        new_run_commit = None  # deletes the run ref
+        if keep_run_ref:
+            final_position = own_refs.write_finished_run()
+            new_run_commit = final_position.run_tip
         unexplained_failures = 0
         fetched = self._grant.tips
         known_holds = dict(own_refs.holds)
         sent_lease_commits = set[str | None]()
         for _ in range(_RELEASE_ATTEMPTS):
-            # Usually None, which deletes the lease. But if this run took over after `nyl lease break` and has not
-            # recorded that in the state, this is a commit of the broken lease, so that the next run records it.
+            # None deletes the lease. A commit restores the broken one.
             new_lease_commit = lease_after(self._access, own_refs.committer, own_refs.position, self._grant.runs)
             sent_lease_commits.add(new_lease_commit)
             updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals)
             updates += self.imported_refs.updates(fetched)
             result = handover.release(self._access, updates) if handover else self._access.push(updates, "release")
             if own_refs.is_confirmed_by(result):
-                return True
+                break
             fetched = self._access.fetch_tips()
             if self._shows_release(fetched, new_run_commit, sent_lease_commits):
-                return True
+                break
             have_refs_moved = own_refs.catch_up(fetched)  # also adds new holds to `own_refs.holds`
             would_delete_new_holds = own_refs.holds != known_holds and not keep_signals
             if would_delete_new_holds:
-                leaves_run_for_import = new_run_commit is not None
-                if not leaves_run_for_import:
+                if not keep_run_ref:
                     return False
                 keep_signals = True  # The run that imports this one records the holds too.
             unexplained_failures = 0 if have_refs_moved else unexplained_failures + 1
             check_refusals(self._access, unexplained_failures, result)  # Raises after a few in a row.
-        raise contended(self._access.refs, _RELEASE_ATTEMPTS)
+        else:
+            raise contended(self._access.refs, _RELEASE_ATTEMPTS)
+        own_refs.adopt(final_position)  # notes that the push succeeded
+        self.is_released = True
+        return True
 
     def _shows_release(self, fetched: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
         """Check whether a fetch shows that the lease is released, although no response has said so."""
@@ -141,7 +139,8 @@ class LeaseRelease:
         position = self._own_refs.position
         run_id = position.run.run
         updates = [RefUpdate(refs.lease, new=new_lease_commit, expected=position.lease_commit)]
-        if position.run_commit is not None or new_run_commit is not None:
+        has_run_ref = position.run_commit is not None
+        if has_run_ref or new_run_commit is not None:
             updates.append(RefUpdate(refs.run(run_id), new=new_run_commit, expected=position.run_commit))
         if position.signals_commit is not None and not keep_signals:
             updates.append(RefUpdate(refs.signals(run_id), new=None, expected=position.signals_commit))

@@ -73,10 +73,10 @@ class Renaming(Struct, frozen=True):
             observations=self.rekey(observations),
             attestations=self.rekey(state.attestations),
             # `Evidence` is a lazy mapping, so a ref is read and renamed only when it is looked up.
-            evidence=Evidence(lambda run: self.run(state.evidence[run]), state.evidence),
+            evidence=Evidence(lambda run: self.rename_run(state.evidence[run]), state.evidence),
         )
 
-    def run(self, ref: RunRef) -> RunRef:
+    def rename_run(self, ref: RunRef) -> RunRef:
         """Return a run with its start records and checkpoints rewritten."""
         if not self.names:
             return ref
@@ -158,8 +158,8 @@ class Renaming(Struct, frozen=True):
 def with_stored_names(runs: Mapping[str, RunRef], state: StateSnapshot) -> dict[str, RunRef]:
     """Return the runs with each unit renamed to the name that its uid has in the state.
 
-    Names differ when a run died before it recorded a rename, or checkpointed a result after another run did. Pass the
-    runs oldest first: a uid that the state lacks keeps the name from the first run that has it.
+    Names differ when a run died before it recorded a rename, or saved a result after another run renamed the unit.
+    Pass the runs oldest first: a uid that the state lacks keeps the name from the first run that has it.
     """
     if not runs:
         return {}
@@ -171,7 +171,7 @@ def with_stored_names(runs: Mapping[str, RunRef], state: StateSnapshot) -> dict[
             stored_name = names_by_uid.setdefault(uid, name)
             if stored_name != name:
                 new_names[name] = stored_name
-        renamed_runs[run] = Renaming(state.environment, new_names).run(ref)
+        renamed_runs[run] = Renaming(state.environment, new_names).rename_run(ref)
     return renamed_runs
 
 

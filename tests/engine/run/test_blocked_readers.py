@@ -8,7 +8,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
 from nyl.report.markdown.run_details import MarkdownContext
-from nyl.report.markdown.workflow_hints import for_workflows
+from nyl.report.markdown.workflow_hints import with_commands_as_workflows
 from nyl.state.model.documents import InputRecord
 from tests.engine.builders import BREAKS, Estate, unit
 
@@ -33,7 +33,7 @@ def test_the_fix_selects_the_reader_and_a_workflow_reapplies_it():
 
     context = MarkdownContext(full_report="https://a/run", workflows={"nyl-operate": "https://a/nyl-operate.yml"})
     context = replace(context, operations=frozenset({"reapply"}))
-    report = for_workflows(Report(ReportKind.RECONCILE, (), diagnostics=found), context)
+    report = with_commands_as_workflows(Report(ReportKind.RECONCILE, (), diagnostics=found), context)
     assert "`operation: reapply`" in report.diagnostics[0].fix
 
 
