@@ -58,10 +58,10 @@ def _run(words: list[str]) -> int:
 
 
 def _command(words: list[str]) -> int:
+    _prepare_process()  # before the imports, which would otherwise trigger several garbage collections
     from nyl.cli.root import root
     from nyl.cli.signals import ignore_signals
 
-    _prepare_process()
     if "_NYL_COMPLETE" in os.environ:  # noqa: TID251 -- click reads it there too
         from nyl.cli.completion import register_shells
 

@@ -25,9 +25,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.mask_commands import requested_masks
 from nyl.core.masking import DisplayMasker, Masker, RunnerValues, revealed_secrets
-from nyl.core.process.cancellation import CancellationToken
+from nyl.core.process.cancellation import GRACE_SECONDS, CancellationToken
 from nyl.core.process.scratch import remove_tree, scratch_folder, short_path
-from nyl.core.process.supervision import GRACE_SECONDS
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.units.driver import ExecutionContext, ReceiptFacts

@@ -10,6 +10,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache
 
+from msgspec import Struct
+
 _GLOBSTAR = re.compile(r"\*\*/?(\*\*(/|\Z))*")
 """Collapses repeated `**`, which would be slow to match."""
 
@@ -22,8 +24,7 @@ class IgnoreFileInvalid(Exception):
     """An ignore file has a syntax error. The message starts with the line number, as in `line 3 …`."""
 
 
-@dataclass(frozen=True)
-class _Rule:
+class _Rule(Struct, frozen=True):
     pattern: str
     matches: re.Pattern[str]
     """Matches a path if the pattern matches that path or one of its parent directories."""

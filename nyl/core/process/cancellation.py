@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 CANCELLING_SIGNALS = tuple(number for number in signal.Signals if number.name in ("SIGINT", "SIGTERM", "SIGHUP"))
 """The signals that cancel a run on this platform."""
+GRACE_SECONDS = 30.0
+"""The time a tool has to shut down before it is killed."""
 
 T = TypeVar("T")
 

@@ -34,7 +34,6 @@ from nyl.git.objects import ObjectReader
 from nyl.git.project_remote import checked_remote_name, remote_name
 from nyl.git.refs import check_ref_name
 from nyl.git.remote.local import EmbeddedRemote, Offline
-from nyl.git.remote.mirrors import mirror
 from nyl.git.remote.ref_search import WatchingRemote, search_refs
 from nyl.git.remote.remotes import Remote
 from nyl.git.shallow import FULL_DEPTH
@@ -81,6 +80,8 @@ class SourceRemote:
         if url is None:
             self.refs = own_remote(workspace)
         else:
+            from nyl.git.remote.mirrors import mirror
+
             self.refs = mirror(workspace.repository, workspace.cache_folder, url)
         if workspace.is_local and isinstance(self.refs, Remote):
             self.refs = Offline(self.refs, is_mirror=url is not None)

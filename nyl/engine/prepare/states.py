@@ -23,7 +23,6 @@ from nyl.engine.rules.ledger import Ledger, StoredArtifact
 from nyl.git.commits import CommitWriter
 from nyl.git.objects import ObjectReader
 from nyl.git.remote.local import LocalCopy
-from nyl.git.remote.mirrors import mirror, persistent_mirror
 from nyl.git.remote.remotes import Remote
 from nyl.git.updates import RefStore
 from nyl.project.resources import PREVIEW_REFS, Environment, StateLocation
@@ -100,6 +99,8 @@ class States(Struct, dict=True):
         url = _push_url(location)
         if url is None:
             return self._open(environment, location, own_remote(workspace))
+        from nyl.git.remote.mirrors import mirror
+
         # A state in another repository is fetched into a separate local repository, its mirror.
         return self._open(environment, location, mirror(workspace.repository, workspace.cache_folder, url))
 
@@ -111,6 +112,8 @@ class States(Struct, dict=True):
         workspace = self.workspace
         url = _push_url(location)
         if url is not None:
+            from nyl.git.remote.mirrors import persistent_mirror
+
             # This mirror is outside the cache, because unpublished work must survive clearing the cache.
             origin: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
         else:

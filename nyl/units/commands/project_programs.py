@@ -14,8 +14,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from nyl.core.process.cancellation import CancellationToken
-from nyl.core.process.supervision import GRACE_SECONDS, MAX_CAPTURED_BYTES, ToolCall
+from nyl.core.process.cancellation import GRACE_SECONDS, CancellationToken
+from nyl.core.process.supervision import MAX_CAPTURED_BYTES, ToolCall
 from nyl.core.process.tools import run_tool
 from nyl.core.tool_result import ExitCodeError, ToolResult
 

@@ -14,7 +14,7 @@ from typing import cast
 
 from msgspec import Struct
 
-from nyl.core.process.supervision import GRACE_SECONDS
+from nyl.core.process.cancellation import GRACE_SECONDS
 from nyl.units.conformance.trials import FaultTrace, ToolFault, Trial, TrialStep, trial_steps
 from nyl.units.driver import Capability, Driver, ReceiptFacts, RecoveryPolicy, ResolvedUnit, TeardownOrder, TearsDown
 from nyl.units.execution import execute, inspect, tear_down, verify
