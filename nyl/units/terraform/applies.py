@@ -26,7 +26,6 @@ from nyl.units.context import UnitContext
 from nyl.units.outcomes import FailureCategory, ResourceChange
 from nyl.units.terraform.actions import skipped_by_retry
 from nyl.units.terraform.apply_output import ApplyMessages
-from nyl.units.terraform.binary import release
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.failures import command_error
 from nyl.units.terraform.held_output import HeldOutput
@@ -44,6 +43,7 @@ from nyl.units.terraform.rejected_state import (
 from nyl.units.terraform.replacements import keeps_resources, routine_types, with_routine
 from nyl.units.terraform.saved_plans import PriorState, outputs_of
 from nyl.units.terraform.sensitive import may_generate_sensitive_values
+from nyl.units.terraform.tool_version import release
 from nyl.units.terraform.variable_support import may_hold_ephemeral_variables
 from nyl.units.terraform.workdir import Workdir
 

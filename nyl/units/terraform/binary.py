@@ -1,4 +1,4 @@
-"""Select the terraform or tofu executable, and determine its version.
+"""Select the terraform or tofu executable that a unit runs.
 
 `select_binary` is the entry point. It uses the first of these that specifies a version:
 
@@ -16,45 +16,31 @@ shell would run. There are three kinds of executable, and only the tool itself i
 """
 
 import glob
-import json
 import mmap
 import os
-import re
-import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 from itertools import chain, product
 from pathlib import Path
 from typing import Any
-from zipfile import BadZipFile, ZipFile
 
 from msgspec import Struct
 
-from nyl.core.canonical import digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.core.tool_result import NOT_ON_PATH
 from nyl.project.files.version_files import VersionFile, list_files, module_version, nearest_version_file, read_file
-from nyl.units.commands.steps import interruption_reason, replace_private_json
 from nyl.units.context import UnitContext
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import FailureCategory
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.inputs import SOURCE
+from nyl.units.terraform.tool_version import PRODUCTS, query_version, version_in_output
 
-COLLECT_RARELY = {"GOGC": "400", "GOMEMLIMIT": "512MiB"}
-"""Environment variables that reduce Go's garbage collection, which takes a third of a short command's time.
-
-Above the memory limit Go collects as often as necessary, so large plans need no more memory than usual.
-"""
-_PARSED_COMMANDS = ("version", "show", "output", "workspace_list", "state_pull")
-NO_EXTRA_ARGUMENTS = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PARSED_COMMANDS}}
-"""Environment variables for nyl's own queries, whose output it parses."""
-_VERSION_IN_JSON = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
 _MAIN_PACKAGE = {
     "terraform": "github.com/hashicorp/terraform",
     "tofu": "github.com/opentofu/opentofu/cmd/tofu",
@@ -62,7 +48,6 @@ _MAIN_PACKAGE = {
 }
 _BUILD_INFO_BYTES = 16 * 1024 * 1024
 """How far from the end of an executable to search for Go's build information. It precedes about 3 MiB of data."""
-_PRODUCTS = {"terraform": "Terraform", "tofu": "OpenTofu"}
 _VERSION_MANAGERS = {
     "tfenv and tofuenv": (
         (
@@ -116,7 +101,7 @@ def select_binary(
     program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path
 ) -> tuple[ResolvedUnit, Binary]:
     """Return the unit, with `spec.version` defaulted from its files, and its executable. Raises TerraformError."""
-    required = module_version(_PRODUCTS[program], list_files(folder, ""), partial(read_file, folder))
+    required = module_version(PRODUCTS[program], list_files(folder, ""), partial(read_file, folder))
     if required is not None and "version" not in unit.spec:
         pinned = replace(unit, spec={**unit.spec, "version": required.version})
         try:
@@ -148,9 +133,9 @@ def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, fol
     if compiled == first.path:
         return first
     if compiled is not None:  # `first` is a script
-        script_version = _VERSION_IN_JSON.search(_version_output(first, unit, context, folder))
+        script_version = version_in_output(first, unit, context, folder)
         compiled_version = query_version(Binary(program, compiled), unit, context, folder)
-        if script_version and script_version[1].decode() == compiled_version:
+        if script_version == compiled_version:
             return Binary(program, compiled, compiled_version)
     return Binary(program, first.path, query_version(first, unit, context, folder))
 
@@ -159,7 +144,7 @@ def version_warnings(program: str, spec: Mapping[str, Any], tree: SourceTree, di
     """Report a `spec.version` that contradicts the module's exact `required_version`."""
     if "version" not in spec:
         return
-    required = module_version(_PRODUCTS[program], tree.files(directory, recursive=False), tree.read)
+    required = module_version(PRODUCTS[program], tree.files(directory, recursive=False), tree.read)
     if required is not None and required.version != spec["version"]:
         message = f"`spec.version` is {spec['version']}, but {required.path} requires {program} {required.version}."
         yield Diagnostic(Code.RESOURCE_INVALID, message, "remove `spec.version` to follow the module", Severity.WARNING)
@@ -185,7 +170,7 @@ def installed_versions(program: str, version: str, variables: Mapping[str, str])
     values = {name: glob.escape(value) for name, value in variables.items() if value.startswith("/")}
     if shim := next(filter(is_script, _on_path(program, variables)), None):
         values["shim_root"] = glob.escape(str(shim.resolve().parent.parent))  # tfenv's default, wherever it is cloned
-    name = _PRODUCTS[program]
+    name = PRODUCTS[program]
     values |= {"program": program, "version": version, "Product": name, "product": name.lower()}
     patterns = [f"{glob.escape(str(directory))}/{program}{version}" for directory in _search_path(variables)]
     for roots, layouts in _VERSION_MANAGERS.values():
@@ -212,16 +197,6 @@ def path_variable(binary: Binary, variables: Mapping[str, str], directory: Path)
     return {"PATH": f"{directory}{os.pathsep}{variables.get('PATH', os.defpath)}"}
 
 
-def check_version(binary: Binary, version: str, unit: ResolvedUnit) -> None:
-    """Raise TerraformError if a plan's version differs from `spec.version`, as it can with a wrapper."""
-    wanted = unit.spec.get("version")
-    if wanted is not None and wanted != version:
-        raise _version_error(
-            f"the unit requires {binary.program} {wanted}, but {binary.path} planned with version {version}; put the "
-            f"{binary.program} {wanted} executable first on PATH"
-        )
-
-
 def is_script(path: Path) -> bool:
     """Return whether a file starts with a shebang."""
     try:
@@ -231,49 +206,10 @@ def is_script(path: Path) -> bool:
         return False
 
 
-def query_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
-    """Return the tool's version in the module directory. Raises TerraformError.
-
-    A shim's version is not cached: those of mise and tenv are not scripts, but select a version by directory.
-    """
-    if not binary.is_direct:
-        return _uncached_version(binary, unit, context, folder)
-    file = version_cache_file(binary, context)
-    with suppress(OSError, ValueError):
-        return _parse_version(file.read_bytes())
-    version = _uncached_version(binary, unit, context, folder)
-    with suppress(OSError):
-        replace_private_json(file, {"terraform_version": version}, context.temporary.name)
-    return version
-
-
-def version_cache_file(binary: Binary, context: ExecutionContext) -> Path:
-    """Return the path at which an executable's version is cached. It changes whenever the executable does."""
-    stat = binary.path.stat()
-    key = digest(f"{binary.path!a} {stat.st_ino} {stat.st_size} {stat.st_mtime_ns} {stat.st_ctime_ns}")
-    return context.cache / "terraform" / "versions" / f"{key.rpartition(':')[2]}.json"
-
-
-def planned_by(file: Path) -> str | None:
-    """Return the version that wrote a plan file, or None if the file is missing, encrypted or from a prerelease."""
-    with suppress(OSError, BadZipFile, KeyError, zlib.error), ZipFile(file) as plan, plan.open("tfstate") as state:
-        match = _VERSION_IN_JSON.search(state.read(256))
-        # The state omits a suffix such as `-beta1`, so require the same version in field 14 of `tfplan`, a Protocol
-        # Buffers message. A string field is encoded as its tag (`number << 3 | 2`), its length and its text.
-        if match and bytes([14 << 3 | 2, len(match[1])]) + match[1] in plan.read("tfplan"):
-            return match[1].decode()
-    return None
-
-
-def release(version: str) -> tuple[int, ...]:
-    """Return a version's release numbers, for comparisons: `1.9.0-beta1` becomes `(1, 9, 0)`."""
-    return tuple(map(int, re.findall(r"\d+", version)[:3]))
-
-
 def _nearest_version_file(program: str, context: ExecutionContext, folder: Path) -> VersionFile | None:
     root = context.located("/", SOURCE).resolve()
     directory = os.path.relpath(folder, root)
-    return nearest_version_file(_PRODUCTS[program], directory, partial(read_file, root))
+    return nearest_version_file(PRODUCTS[program], directory, partial(read_file, root))
 
 
 def _binary_with_spec_version(
@@ -310,7 +246,7 @@ def _binary_with_spec_version(
             f". The version is set in {file.path}; if that file is outdated, commit a correction and deploy the unit, "
             "or pass that commit to `nyl teardown --source` to finish a teardown"
         )
-    raise _version_error(reason)
+    raise TerraformError(reason, FailureCategory.VERSION)
 
 
 def _missing_version_message(tool: str, found: Sequence[str], *, in_actions: bool) -> str:
@@ -340,43 +276,3 @@ def _with_resolved_directory(path: Path) -> Path:
 
 def _is_program(path: Path) -> bool:
     return os.access(path, os.X_OK) and path.is_file()  # `is_file` raises in a directory that the user cannot enter
-
-
-def _version_output(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, directory: Path | None) -> bytes:
-    variables = {**COLLECT_RARELY, **NO_EXTRA_ARGUMENTS, "CHECKPOINT_DISABLE": "1"}
-    result = context.run(
-        [str(binary.path), "version", "-json"], variables=variables, cwd=directory, capture_stdout=True
-    )
-    reason = interruption_reason(binary.program, result, unit.timeout)
-    if reason is not None:
-        category = FailureCategory.START if result.start_error else FailureCategory.EXECUTION
-        raise TerraformError(reason, category, interrupted=result.start_error is None)
-    if result.exit_code != 0:
-        raise _version_error(
-            f"`{binary.path} version` exited with code {result.exit_code}: {result.last_line}".rstrip(": ")
-        )
-    return result.stdout
-
-
-def _version_error(reason: str) -> TerraformError:
-    return TerraformError(reason, FailureCategory.VERSION)
-
-
-def _uncached_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
-    program = binary.program
-    path = binary.path
-    try:
-        return _parse_version(_version_output(binary, unit, context, folder))
-    except ValueError:
-        raise _version_error(
-            f"{path} does not print the JSON of `{program} version -json`; put {program} itself first on PATH, or "
-            f"disable the wrapper ({program}_wrapper: false for the setup-{_PRODUCTS[program].lower()} action)"
-        ) from None
-
-
-def _parse_version(data: bytes) -> str:
-    document = json.loads(data)
-    version = document.get("terraform_version") if isinstance(document, dict) else None
-    if not isinstance(version, str):
-        raise ValueError("no version")
-    return version

@@ -19,8 +19,9 @@ from nyl.core.canonical import digest
 from nyl.units.commands.steps import replace_private_json
 from nyl.units.outcomes import FailureCategory
 from nyl.units.terraform.analysis.configuration import parse_module
-from nyl.units.terraform.binary import check_version, is_script, release
+from nyl.units.terraform.binary import is_script
 from nyl.units.terraform.error import TerraformError
+from nyl.units.terraform.tool_version import check_version, release
 from nyl.units.terraform.workdir import Workdir
 
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Iterable
 
-from nyl.units.terraform.binary import release
+from nyl.units.terraform.tool_version import release
 
 _CONST_ATTRIBUTE = re.compile(rb'\bconst"?\s*[=:]')
 """Matches `const = true`, or `"const": true` in JSON, with which Terraform evaluates a variable while loading."""
