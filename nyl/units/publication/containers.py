@@ -64,7 +64,7 @@ def _problem_of_container(
 ) -> PodProblem | None:
     """Return a problem such as "cannot start: …", to which the caller prepends the container's name.
 
-    `events` are those of all containers with this name, including the containers of other Pods.
+    `events` are filtered only by the container's name. `pod.latest_event` later selects those of this Pod.
     """
     if container.is_being_created:
         return None
@@ -120,7 +120,7 @@ def _exit_problem(
     # after a few restarts. If the container was stopped, as after a failed probe, an older event counts too.
     since = None if last.exit_code in _EXIT_CODES_OF_A_STOP else last.started_at
     probe = _failed_probe(pod, events, _RESTARTING_PROBES, since)
-    if last.was_complete and not probe:  # It ran stably and exited with 0, as a queue worker does, so it is no crash.
+    if last.was_long_and_successful and not probe:  # A queue worker exits regularly, which is not a crash.
         state = State.HEALTHY
     cause = f" after failing {probe}" if probe else ""
     logs = f"logs {pod.metadata.name} -c {container.name}"

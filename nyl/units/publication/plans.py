@@ -4,7 +4,7 @@
     remove the tree of DeploymentTarget prod from ...:          from `planned_teardown`
 
 Each returns that text and a change digest. The tree's *index* is a file that lists the others and names their owner.
-A teardown first removes the tree's `children`, its Applications except their parent, and later the other files.
+A parent Application syncs the others, its `children`. A teardown removes those first, and later the other files.
 """
 
 from collections.abc import Iterator, Sequence
@@ -45,7 +45,7 @@ def planned_change(
     summary = "" if update.is_empty else "\n".join([*_publication_lines(tree, update, diffs), ""])
     if not diffs:
         return Planned(summary, digest(facts))
-    # A blank line separates each text from the next. A section records how many lines of the joined text it covers.
+    # Each text ends in a newline, so joining adds a blank line. A section counts its text's lines and that blank line.
     sections = [PlanSection(SectionKind.SUMMARY, summary.count("\n") + 1, None)]
     for number, diff in enumerate(diffs, start=1):
         blank_lines = 1 if number < len(diffs) else 0
@@ -102,14 +102,15 @@ def planned_teardown(environment: str, tree: "CurrentTree", policy: WaitPolicy) 
     """Describe a tree's removal. The digest covers the files but not the wait policy."""
     facts = {**destination_facts(environment, tree.target), "removed": dict(tree.index.files)}
     old_files = tree.published.read_many(tree.index.files)
-    resources = resource_changes(old_files, {}, {}, TreeFiles.published(tree.published))  # There are no new files.
+    resources = resource_changes(old_files, new={}, facts={}, old_tree=TreeFiles.published(tree.published))
     text = "\n".join([*_teardown_lines(tree, policy), ""])
     return Planned(text, digest(facts), destructions(resources), resources, values={})
 
 
 def empty_teardown_plan(environment: str, target: str) -> Planned:
     """Return the empty plan for a tree that does not exist."""
-    return Planned("", digest({"environment": environment, "target": target, "removed": {}}), (), ())
+    facts = {"environment": environment, "target": target, "removed": {}}
+    return Planned("", digest(facts), destructions=(), resources=())
 
 
 def _teardown_lines(tree: "CurrentTree", policy: WaitPolicy) -> Iterator[str]:

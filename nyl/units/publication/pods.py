@@ -1,4 +1,4 @@
-"""Find out why a workload's Pods do not run. Pure.
+"""Find out why a workload's Pods do not run. This module does no I/O.
 
 `pod_problem` finds the Pods of one workload and describes a problem, such as "container web exited with code 1;
 4 restarts". It gets the same object twice: `workload` from kubectl, and `resource` from Argo CD's status.
@@ -7,7 +7,7 @@
 The containers of a Deployment, StatefulSet or DaemonSet should keep running. Those of a Job or a standalone Pod, a
 "task", are expected to exit.
 
-A problem's `state` can make a rollout fail. With the default, HEALTHY, the problem only explains Argo CD's own status.
+A problem's `state` is its effect on the rollout. DEGRADED fails the rollout, and the default, HEALTHY, has no effect.
 """
 
 from collections.abc import Iterator, Sequence
@@ -54,7 +54,7 @@ def pod_problem(resource: Resource, workload: Workload, listing: NamespaceListin
         return max(problems, key=lambda problem: problem.state)
     # Report the newest Pod's problem without failing the rollout. A task has its own limit for failures, such as
     # `backoffLimit`, and a workload that `requires_pruning` was removed from Git and may be kept on purpose.
-    return PodProblem(problems[0].text, problems[0].arguments)
+    return PodProblem(problems[0].text, problems[0].arguments, state=State.HEALTHY)
 
 
 def _current_pods(workload: Workload, listing: NamespaceListing) -> list[Workload]:

@@ -15,7 +15,8 @@ rollout has the state of its worst finding. From best to worst:
     DEGRADED      runs degraded or crashing objects    fail at timeout          fail
     FAILED        does not repeat its failed sync      fail immediately         fail
 
-A PROGRESSING rollout still loses its pass if another finding is BLOCKED, WAITING or UNKNOWN.
+Any one finding can revoke a pass, even if it is not the worst. The exception is a *possibly idle* Application: its
+status is old, but Argo CD may not have needed to refresh it.
 """
 
 import math
@@ -96,12 +97,11 @@ def verify_rollout(
         return Verified(drifted=False, health="healthy", attestations={HEALTHY: "pass"})
     if rollout.state >= State.DEGRADED:
         return Verified(drifted=False, health="degraded", attestations={HEALTHY: "fail"})
-    # Revoking a pass restarts the soak time, so two kinds of finding keep the pass: PROGRESSING, because Pods restart
-    # and scale in normal operation, and `possibly_idle`, an old status that Argo CD may not have needed to refresh.
-    not_progressing = [finding for finding in rollout.findings if finding.state is not State.PROGRESSING]
-    is_revoked = any(finding.application not in watch.possibly_idle for finding in not_progressing)
+    # Revoking a pass restarts the soak time. PROGRESSING keeps it, because Pods restart and scale in normal operation.
+    not_progressing = {finding.application for finding in rollout.findings if finding.state is not State.PROGRESSING}
+    revoking_applications = not_progressing - watch.stale_statuses.possibly_idle
     health = "unknown" if rollout.state is State.UNKNOWN else "pending"
-    return Verified(drifted=False, health=health, revoked=(HEALTHY,) if is_revoked else ())
+    return Verified(drifted=False, health=health, revoked=(HEALTHY,) if revoking_applications else ())
 
 
 def _last_query_time(context: ExecutionContext) -> float:

@@ -3,8 +3,9 @@
 The tree has an Application per Release, named like `argocd/web`. One more Application, the *catalog*, creates those.
 In a preview, an ApplicationSet creates them instead.
 
-`open_watch` creates a `RolloutWatch`. Its `wait` follows a new rollout, and its `check` looks at an earlier one. Both
-return a `Rollout`, with a *finding* for each unhealthy Application, and the state of the worst finding.
+Each poll produces a `Rollout`, with a *finding* for each unhealthy Application, and the state of the worst finding.
+From best to worst, the states are HEALTHY, BLOCKED, WAITING, UNKNOWN, PROGRESSING, UNSYNCED, DEGRADED and FAILED.
+A BLOCKED or FAILED rollout needs a person. The other unhealthy states may still recover, so they are *awaited*.
 
 Argo CD *refreshes* an Application by comparing it with the branch again. To avoid waiting for Argo CD's own interval,
 nyl requests refreshes, if kubectl's role has the permission to annotate Applications.
@@ -13,7 +14,7 @@ nyl requests refreshes, if kubectl's role has the permission to annotate Applica
 import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 from nyl.core.diagnostics import NylError
 from nyl.core.text import counted
@@ -30,14 +31,11 @@ from nyl.units.publication.health import ClusterSnapshot, Rollout, State, judge_
 from nyl.units.publication.inspection import PodInspector
 from nyl.units.publication.kubectl import ClusterClient, QueryFailed, argocd_context, polls
 from nyl.units.publication.live import REFRESH, LiveApplication
+from nyl.units.publication.stale_statuses import StaleStatuses
 from nyl.units.publication.workloads import STABLE_AFTER
 from nyl.units.source_project import SourceProject
 
 _MAX_FAILED_QUERIES = 5
-_MAX_STATUS_AGE = timedelta(minutes=10)
-"""The age up to which a status is recent. It covers two of Argo CD's default refresh intervals, and clock skew."""
-_MAX_STATUS_AGE_IN_INTERVALS = 3
-"""If Argo CD is configured with a long refresh interval, a status is recent for this many intervals."""
 _STALE_WAIT_SECONDS = 30
 """The time that a verification waits for Argo CD to refresh an old status."""
 _REPEAT_REFRESH_SECONDS = 30
@@ -76,10 +74,8 @@ class RolloutWatch:
         self._application_set = application_set
         self._kubectl = kubectl
         self.inspector = inspector
-        self._target = target
         self._published = published
         self._reader = reader
-        self._start = start
         self._applications = published_applications(published)
         self._catalog = next((str(each) for each in self._applications if each.is_catalog), "")
 
@@ -88,20 +84,15 @@ class RolloutWatch:
         self._is_same_directory: dict[tuple[str, str], bool] = {}
         """The results of `_has_published_directory`, by commit and directory."""
 
-        # For detecting a *stale* status, one that Argo CD has not refreshed for too long:
-        self._first_status_time: dict[str, datetime | None] = {}
-        self._stale_with_request: set[str] = set()
-        """The stale Applications for which nyl has requested a refresh."""
-        self._argocd_interval = timedelta()
-        """Argo CD's own refresh interval. It stays zero unless nyl cannot request a refresh."""
-        self.possibly_idle: set[str] = set()
-        """The Applications with an old status, if nyl can neither request a refresh nor read Argo CD's interval."""
+        self.stale_statuses = StaleStatuses(kubectl, target, start)
 
         # For `wait`:
-        self._next_refresh: dict[tuple[str, bool], float] = {}
-        """When a refresh is due again, by Application and by whether the catalog had synced at the last request."""
+        self._refresh_due_before_catalog: dict[str, float] = {}
+        self._refresh_due_after_catalog: dict[str, float] = {}
+        """When each Application's next refresh is due, before and after the catalog has synced."""
         self._is_application_set_synced = False
         """Whether a preview's ApplicationSet has created exactly the published Applications."""
+        self._shown_progress = ""
         self._shown_causes: set[str] = set()
 
     def wait(self, until: float) -> Rollout:
@@ -109,62 +100,35 @@ class RolloutWatch:
 
         Raises QueryFailed or NylError if the cluster cannot be queried.
         """
-        context = self._kubectl.context
-        application_set = self._application_set
         rollout = None
-        shown_progress = ""
         explain_at = time.monotonic() + _EXPLAIN_SECONDS
-        consecutive_errors: list[Exception] = []
-        for _ in polls(context, until):
-            try:
-                rollout, snapshot = (
-                    self._look_at_preview(application_set) if application_set is not None else self._look()
-                )
-            except (QueryFailed, NylError) as error:
-                consecutive_errors.append(error)
-                # If the first query fails, the configuration is usually wrong. Later errors are usually temporary.
-                if rollout is None or len(consecutive_errors) == _MAX_FAILED_QUERIES:
-                    raise
-                continue
-            consecutive_errors.clear()
-
+        for rollout, snapshot in self._poll(until):
             # Keep waiting during a refresh, because a reported failure may still belong to an earlier attempt.
-            requested_refresh = self._refresh_unhealthy(rollout, snapshot.live)
-            is_refreshing = requested_refresh or _is_refreshing(rollout, snapshot.live)
+            is_refreshing = self._refresh_unhealthy(rollout, snapshot.live) or _is_refreshing(rollout, snapshot.live)
             if rollout.state is State.HEALTHY:
                 # Argo CD has finished, but a container may still be crashing. In that case, poll again.
                 rollout = self._inspect_pods(rollout, snapshot)
                 if rollout.state is State.HEALTHY:
                     return rollout
                 self._show_causes(rollout)
-                continue
-            may_still_succeed = is_refreshing or rollout.state.is_awaited
-            if not may_still_succeed:  # The state is BLOCKED or FAILED.
+            elif is_refreshing or rollout.state.is_awaited:
+                self._show_progress(rollout)
+                # Argo CD deletes the Pods of a failed hook when it retries, so those are read immediately.
+                if time.monotonic() >= explain_at or any(each.is_retrying for each in rollout.findings):
+                    self._show_causes(self.inspector.explain_early(rollout))
+                    explain_at = time.monotonic() + _EXPLAIN_SECONDS
+            else:  # BLOCKED or FAILED
                 break
-
-            progress = _progress_line(rollout, len(self._applications))
-            if progress != shown_progress:
-                shown_progress = progress
-                show_progress(context, progress)
-            # Argo CD deletes the Pods of a failed hook when it retries, so those are read immediately.
-            if time.monotonic() >= explain_at or any(each.is_retrying for each in rollout.findings):
-                self._show_causes(self.inspector.explain_early(rollout))
-                explain_at = time.monotonic() + _EXPLAIN_SECONDS
-
-        # The rollout is BLOCKED or FAILED, the time is over, or the run was cancelled.
         assert rollout is not None
-        # The timeout itself may interrupt one query. After more, the cluster is unreachable and the result unknown.
-        if len(consecutive_errors) > 1:
-            raise consecutive_errors[0]
         return self.inspector.explain(rollout)
 
     def check(self, until: float) -> Rollout:
         """Return the present state, without waiting for the rollout to finish. Raises QueryFailed and NylError."""
         context = self._kubectl.context
-        # `_look` requests a refresh of each stale status. Poll until Argo CD has renewed those.
+        # `_look` requests a refresh of each status that is too old. Poll until Argo CD has renewed those.
         for _ in polls(context, min(time.monotonic() + _STALE_WAIT_SECONDS, until)):
             rollout, snapshot = self._look()
-            if not self._stale_with_request.intersection(snapshot.stale):
+            if not self.stale_statuses.refresh_requested.intersection(snapshot.stale):
                 break
         # A container that has just crashed is *undecided*. Watch for up to a minute whether it recovers or loops.
         for _ in polls(context, min(time.monotonic() + STABLE_AFTER.total_seconds(), until)):
@@ -173,6 +137,25 @@ class RolloutWatch:
                 break
             self._show_causes(inspected)
         return inspected
+
+    def _poll(self, until: float) -> Iterator[tuple[Rollout, ClusterSnapshot]]:
+        """Yield each successful look at the cluster, until the time is over or the run is cancelled."""
+        preview = self._application_set
+        consecutive_errors: list[Exception] = []
+        for number, _ in enumerate(polls(self._kubectl.context, until)):
+            try:
+                seen = self._look() if preview is None else self._look_at_preview(preview)
+            except (QueryFailed, NylError) as error:
+                consecutive_errors.append(error)
+                # If the first query fails, the configuration is usually wrong. Later errors are usually temporary.
+                if number == 0 or len(consecutive_errors) == _MAX_FAILED_QUERIES:
+                    raise
+            else:
+                consecutive_errors.clear()
+                yield seen
+        # The timeout itself may interrupt one query. After more, the cluster is unreachable and the result unknown.
+        if len(consecutive_errors) > 1:
+            raise consecutive_errors[0]
 
     def _look_at_preview(self, application_set: ApplicationSet) -> tuple[Rollout, ClusterSnapshot]:
         """Like `_look`, but also refresh an outdated ApplicationSet, and stop the syncs that block the new tree."""
@@ -197,7 +180,7 @@ class RolloutWatch:
         for name, application in matching.items():
             directory = sources[name].path
             revisions[name] = [each for each in application.commits if self._has_published_directory(each, directory)]
-        stale = self._find_and_refresh_stale(matching)
+        stale = self.stale_statuses.find_and_refresh(matching)
         snapshot = ClusterSnapshot(live, revisions, stale)
         judge = judge_rollout if self._application_set is None else judge_preview
         return judge(self._applications, snapshot), snapshot
@@ -207,34 +190,19 @@ class RolloutWatch:
             return self._application_set.applications(names)
         return self._kubectl.read(names, self._catalog)
 
-    def _find_and_refresh_stale(self, live: Mapping[str, LiveApplication]) -> set[str]:
-        """Return the Applications whose status is too old, after requesting one refresh of each."""
-        stale = {name for name, application in live.items() if self._is_stale(name, application)}
-        newly_stale = stale - self._stale_with_request - self.possibly_idle
-        if not newly_stale or self._kubectl.refresh(newly_stale):
-            self._stale_with_request |= newly_stale
-            return stale
-        # The request failed. An old status may still be normal, because Argo CD's interval can be raised or disabled.
-        interval = self._kubectl.refresh_interval(self._target.argocd.namespace)
-        if interval is None:
-            self.possibly_idle |= newly_stale
-            return stale
-        self._argocd_interval = interval
-        return {name for name in stale if self._is_stale(name, live[name])}
-
-    def _is_stale(self, name: str, application: LiveApplication) -> bool:
-        status_time = application.status.reconciled_at
-        first_status_time = self._first_status_time.setdefault(name, status_time)
-        # A status that changed during this check is recent, even if the cluster's clock differs from this machine's.
-        if status_time is None or status_time != first_status_time:
-            return False
-        age = self._start - status_time
-        has_missed_refreshes = age / _MAX_STATUS_AGE_IN_INTERVALS > self._argocd_interval
-        return age > _MAX_STATUS_AGE and has_missed_refreshes
-
     def _inspect_pods(self, rollout: Rollout, snapshot: ClusterSnapshot) -> Rollout:
         """Explain the findings, and look for a crash loop in the Applications that Argo CD reports as healthy."""
         return self.inspector.explain(rollout, [snapshot.live[name] for name in rollout.healthy])
+
+    def _show_progress(self, rollout: Rollout) -> None:
+        worst = rollout.findings[0]
+        # An UNSYNCED rollout rarely recovers without the fix, so show the fix now rather than at the timeout.
+        fix = f"; {worst.obstacle.fix}" if worst.state is State.UNSYNCED else ""
+        healthy = f"{len(rollout.healthy)} of {counted(len(self._applications), 'Application')} healthy"
+        line = f"Waiting for Argo CD ({healthy}): {worst.obstacle.problem}{fix}"
+        if line != self._shown_progress:
+            self._shown_progress = line
+            show_progress(self._kubectl.context, line)
 
     def _show_causes(self, rollout: Rollout) -> None:
         """Show each Pod's problem once. Only a finding with such a problem has a `command`."""
@@ -252,18 +220,18 @@ class RolloutWatch:
         creating a CRD.
         """
         unhealthy = {finding.application for finding in rollout.findings}
-        is_catalog_synced = self._catalog not in unhealthy
+        due_times = self._refresh_due_before_catalog if self._catalog in unhealthy else self._refresh_due_after_catalog
         sources = ((str(application), application.source) for application in self._applications)
         matching = {name for name, source in sources if name in live and live[name].source == source}
         now = time.monotonic()
         names = set()
         for name in unhealthy & matching:
-            due = self._next_refresh.get((name, is_catalog_synced))
+            due = due_times.get(name)
             # Repeat only while the rollout can still succeed. `wait` does not return during a refresh, so another one
             # would delay the report of a failed sync.
             if due is None or (rollout.state.is_awaited and due <= now):
                 names.add(name)
-                self._next_refresh[name, is_catalog_synced] = now + _REPEAT_REFRESH_SECONDS
+                due_times[name] = now + _REPEAT_REFRESH_SECONDS
         return bool(names) and self._kubectl.refresh(names)
 
     def _has_published_directory(self, revision: str, directory: str) -> bool:
@@ -282,11 +250,3 @@ def _is_refreshing(rollout: Rollout, live: Mapping[str, LiveApplication]) -> boo
     """Return whether Argo CD has yet to refresh one of the Applications in the worst state."""
     names = (finding.application for finding in rollout.findings if finding.state is rollout.state)
     return any(REFRESH in live[name].metadata.annotations for name in names if name in live)
-
-
-def _progress_line(rollout: Rollout, total: int) -> str:
-    worst = rollout.findings[0]
-    # An UNSYNCED rollout rarely recovers without the fix, so show the fix now rather than at the timeout.
-    fix = f"; {worst.obstacle.fix}" if worst.state is State.UNSYNCED else ""
-    healthy = f"{len(rollout.healthy)} of {counted(total, 'Application')} healthy"
-    return f"Waiting for Argo CD ({healthy}): {worst.obstacle.problem}{fix}"

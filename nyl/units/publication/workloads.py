@@ -60,7 +60,7 @@ class ContainerStateDetails(Fields, frozen=True):
         return bool(self.started_at and self.finished_at and self.finished_at - self.started_at < _SHORT_RUN)
 
     @property
-    def was_complete(self) -> bool:
+    def was_long_and_successful(self) -> bool:
         """Whether the container ran stably and then exited with code 0, as a queue worker with a time limit does."""
         if self.exit_code or not (self.started_at and self.finished_at):
             return False
