@@ -36,7 +36,7 @@ class CheckedOutputs(Struct, frozen=True):
 
 
 class MalformedAttestations(dict[str, Any]):
-    """An empty mapping in place of an unreadable attestations file. Validation reports its `reason` as a warning."""
+    """An unreadable attestations file. It is an empty mapping so that an outcome can carry `reason` to a warning."""
 
     def __init__(self, reason: str) -> None:
         self.reason = reason

@@ -8,9 +8,9 @@ With the secret `alice`:
 | `public_plan` | A plan's addresses, paths, attributes and outputs | `db["***"]` |
 | `public_drift` | The description of a Terraform unit's drift | `db["***"] has changed` |
 
-nyl compares two masked plans to check that they have the same changes. If `bob` is a secret too, deleting `db["alice"]`
-and deleting `db["bob"]` look the same. A masked change therefore records its plan's digest in `plan`, and a masked
-attribute gets that digest as its value. The two plans have different digests, so the changes differ again.
+The job that applies a plan compares it with the approved one, and both are masked. If `bob` is a secret too, deleting
+`db["alice"]` and deleting `db["bob"]` look the same. To tell them apart, a masked change has the whole plan's digest in
+`ResourceChange.plan`, and a masked attribute gets that digest as its value.
 
 The functions convert a driver's values, as in `bool(change.routine)`, because a driver may return any type.
 """

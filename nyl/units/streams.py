@@ -7,7 +7,8 @@ A stream receives chunks of bytes through `feed`, and then `close`. Choose one b
 * `MaskedStream` passes on output that another program may read.
 
 A script can hide a token in later output with `echo "::add-mask::$token"`, as in GitHub Actions. That line is an
-`add-mask` *command*, and nyl *registers* its value with the masker.
+`add-mask` *command*, and nyl *registers* its value with `Masker.request`. `Masker.mask_registered` hides the registered
+secrets. `Masker.mask` also hides the passwords in URLs.
 
 `Excerpt` and `readable` are for output that is captured instead: the first shortens it, and the second masks it.
 """
@@ -289,7 +290,8 @@ class Excerpt:
     def __init__(self, limit: int, heading: bytes) -> None:
         self.truncated = False
         self.rest = b""
-        self._limit = self._bytes_left = limit
+        self._bytes_left = limit
+        self._heading_bytes_left = limit
         self._heading = re.compile(rb"\n(%b.*)(?=\n)" % re.escape(heading))
         self._unscanned = b"\n"  # the incomplete line after truncation, with the newline that `_heading` requires
 
@@ -300,11 +302,10 @@ class Excerpt:
         data = self.rest + chunk
         end = data.rfind(b"\n", 0, self._bytes_left) + 1
         if len(data) <= self._bytes_left:
-            self._bytes_left = self._bytes_left - end
+            self._bytes_left -= end
             self.rest = data[end:]
             return data[:end]
         self.truncated = True
-        self._bytes_left = self._limit
         self.rest = b""
         return data[:end] + self._headings(data[end:])
 
@@ -313,8 +314,8 @@ class Excerpt:
         _, newline, last = data.rpartition(b"\n")
         self._unscanned = newline + last if len(last) <= LONGEST_LINE else b""
         headings = b"".join(line + b"\n" for line in self._heading.findall(data))
-        self._bytes_left -= len(headings)
-        return headings if self._bytes_left >= 0 else b""
+        self._heading_bytes_left -= len(headings)
+        return headings if self._heading_bytes_left >= 0 else b""
 
 
 def _is_unfinished_command(line: str) -> bool:

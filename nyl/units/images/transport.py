@@ -87,13 +87,13 @@ class Transport:
         self._session = requests.Session()
         # Proxies and certificates come from the unit's variables, not from nyl's own environment.
         self._session.trust_env = False
+        # As in the builders, SSL_CERT_FILE replaces the system's authorities. If the builder's `certs.d` has others,
+        # `ca_bundle` combines them with certifi's and those in SSL_CERT_FILE.
         self._session.verify = self._options.tls.ca_bundle or variables.get("SSL_CERT_FILE") or True
         self._is_insecure = self._options.tls.is_insecure or repository.is_loopback
         # A failed TLS handshake is the normal response of an insecure registry, so it is not retried.
         # urllib3 counts TLS errors as `other`.
         retries = _RECONNECTS.new(other=0) if self._is_insecure else _RECONNECTS
-        # `ca_bundle` combines certifi's authorities, those in the builder's `certs.d`, and SSL_CERT_FILE.
-        # As in the builders, the system's authorities are trusted too, unless SSL_CERT_FILE is set.
         adapter = SystemTrustAdapter(retries, always_trusts_system=not variables.get("SSL_CERT_FILE"))
         for scheme in ("http://", "https://"):
             self._session.mount(scheme, adapter)
@@ -213,7 +213,7 @@ class Transport:
             """Sleep for the backoff or the last response's Retry-After, but wake up if the unit must stop."""
             events = select.poll()
             if stop is not None:
-                events.register(stop.token.requested, select.POLLIN)
+                events.register(stop.token.requested, select.POLLIN)  # a descriptor that becomes readable on a stop
             events.poll(max(seconds, retry_after) * 1000)
             if stop is not None and stop.requested:
                 raise RegistryError(f"the unit timed out or was cancelled while waiting for {urlsplit(url).netloc}")

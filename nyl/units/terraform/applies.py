@@ -16,7 +16,7 @@ import re
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, NoReturn
+from typing import Any
 
 from msgspec import Struct
 
@@ -31,7 +31,7 @@ from nyl.units.terraform.failures import command_error
 from nyl.units.terraform.held_output import HeldOutput
 from nyl.units.terraform.lost_outputs import output_losses, stops_readers
 from nyl.units.terraform.options import lock_options
-from nyl.units.terraform.ownership import claim_new_state, claiming_new_state
+from nyl.units.terraform.ownership import claim_new_state
 from nyl.units.terraform.plans import SavedPlan, with_document
 from nyl.units.terraform.rejected_state import (
     back_up_rejected_state,
@@ -74,6 +74,7 @@ def apply_plan(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput
 def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput | None = None) -> ApplyMessages:
     """Apply a saved plan, and return what the tool reported. `version` is the tool's. Raises TerraformError.
 
+    `held` keeps the outputs out of the log until the caller releases them.
     An empty plan is applied too: it re-encrypts the state, and records `depends_on` and `create_before_destroy`.
     """
     messages = ApplyMessages(held)
@@ -86,7 +87,7 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
     variables = workdir.var_options if _needs_variables(workdir, version) else ()
     arguments = ("-json", "-input=false", "-no-color", *locking, *variables, str(plan.file))
     try:
-        result = workdir.run("apply", *arguments, translate=messages.text)
+        result = workdir.run("apply", *arguments, translate=messages.text)  # passes each JSON line to `messages`
     except TerraformError as interruption:
         _check_safe_to_retry(workdir, plan, messages, interruption)
         raise
@@ -94,9 +95,9 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
         if isinstance(workdir.context, UnitContext):  # Report what was destroyed, even after a failure.
             workdir.context.destroyed += _destroyed(workdir, plan, messages)
     if result.exit_code != 0:
-        _raise_apply_failure(workdir, plan, messages, result)
+        raise _apply_failure(workdir, plan, messages, result)
     # Terraform also exits with 0 if a signal stops its last action.
-    changed = messages.written() if result.cancelled else ()
+    changed = messages.created_or_updated() if result.cancelled else ()
     if unfinished := messages.actions.unfinished(plan.document or {}, changed):
         cause = TerraformError(f"{workdir.binary.program} apply was interrupted")
         raise _unfinished_actions_error(unfinished, cause, interrupted=True)
@@ -108,10 +109,12 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
     # Print the outputs later: one may be a copy of a value that only the new state marks as sensitive.
     held_outputs = HeldOutput(workdir.context)
     started = time.monotonic()
-    with claiming_new_state(workdir) as claim_on_failure:
+    try:
         messages = run_apply(workdir, plan, version, held_outputs)
         predicted = _predicted_lineage_and_serial(plan, messages, time.monotonic() - started)
-        claim_on_failure.pop_all()  # The apply succeeded, so `claim_new_state` is called below instead.
+    except BaseException:
+        claim_new_state(workdir)
+        raise
     # Without a prediction, this reads the state and masks its sensitive values. Then the outputs can be printed.
     new_state = claim_new_state(workdir, predicted)
     held_outputs.release()
@@ -135,11 +138,11 @@ def _predicted_lineage_and_serial(plan: SavedPlan, messages: ApplyMessages, seco
     its refresh found changes.
     """
     prior = plan.prior_state
-    # A state that was read from the backend may have changed since, unlike the copy in the plan file.
+    # Rely only on the plan file's copy of the old state. One that was read from the backend may have changed since.
     if prior is None or not plan.is_state_from_file or not prior.lineage:
         return None
     if plan.is_empty:
-        if prior.is_refreshed or not prior.serial:
+        if prior.is_refreshed or not prior.serial:  # `is_refreshed`: the refresh found changes
             return None
         return {"lineage": prior.lineage, "serial": prior.serial}
     if messages.all_outputs is None:  # only the state shows whether a sensitive output changed
@@ -148,6 +151,7 @@ def _predicted_lineage_and_serial(plan: SavedPlan, messages: ApplyMessages, seco
     may_need_masks = plan.printed is None or may_generate_sensitive_values(plan.printed)
     if may_need_masks or seconds >= _INTERMEDIATE_STATE_SECONDS:
         return None
+    # The serial rises only if the state differs, and a repair of drift may leave it the same.
     return {"lineage": prior.lineage, "serial": prior.serial + 1} if messages.proves_change_of(prior) else None
 
 
@@ -172,8 +176,6 @@ def _is_known_to_keep_outputs(before: PriorState | None, outputs: Mapping[str, A
 def _removes_output(plan: SavedPlan, messages: ApplyMessages, outputs: Mapping[str, Any] | None) -> bool:
     if plan.prior_state is None or outputs is None:
         return False
-    # A lost key, such as `subnets["b"]`, does not count if a resource was deleted too: the units that read this state
-    # must then run, to stop using that resource. The loss of a whole output always counts.
     return stops_readers(output_losses(plan.prior_state.outputs, outputs), messages.destroyed(plan.printed or b""))
 
 
@@ -195,26 +197,22 @@ def _check_safe_to_retry(
         raise _unfinished_actions_error(unfinished, interruption, interrupted=True) from interruption
 
 
-def _raise_apply_failure(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> NoReturn:
-    """Raise TerraformError for an apply that exited with an error. First push a state that the backend rejected."""
+def _apply_failure(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> TerraformError:
+    """Return the error for an apply that exited with an error. First push a state that the backend rejected."""
     if has_rejected_state(workdir) and not push_rejected_state(workdir):
-        raise _rescue_rejected_state(workdir, plan, messages)
-    try:
-        # `_apply_error` returns most errors but raises a lock error. Both must record whether the apply started.
-        raise _apply_error(workdir, plan, messages, result)
-    except TerraformError as error:
-        error.started = messages.may_have_started
-        if report := messages.failure_report():
-            error.set_detail(workdir.context.readable(report.encode(errors="backslashreplace")))
-        raise
-
-
-def _apply_error(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> TerraformError:
-    """Return the error for a failed apply whose state was saved. Raises TerraformError if the state is locked."""
-    action_error = _failed_action_error(workdir, messages)
+        return _rescue_rejected_state(workdir, plan, messages)
+    error = _failed_action_error(workdir, messages)
     if unfinished := _unfinished_actions(workdir, plan, messages):
-        return _unfinished_actions_error(unfinished, action_error or workdir.failed("apply", result))
-    return action_error or command_error(workdir, "apply", result)
+        error = _unfinished_actions_error(unfinished, error or workdir.failed("apply", result))
+    elif error is None:
+        try:
+            error = command_error(workdir, "apply", result)
+        except TerraformError as lock_error:  # The state is locked, or the check for a lock failed.
+            error = lock_error
+    error.started = messages.may_have_started
+    if report := messages.failure_report():
+        error.set_detail(workdir.context.readable(report.encode(errors="backslashreplace")))
+    return error
 
 
 def _failed_action_error(workdir: Workdir, messages: ApplyMessages) -> TerraformError | None:
@@ -224,7 +222,7 @@ def _failed_action_error(workdir: Workdir, messages: ApplyMessages) -> Terraform
     address, error = next(iter(messages.actions.errors.items()))
     masked = workdir.context.readable(error.encode(errors="backslashreplace"))
     # Keep only the first line: this message is stored in Git, and later lines can have a command's arguments.
-    # `_raise_apply_failure` puts the whole error in the detail, which is not stored.
+    # `_apply_failure` puts the whole error in the detail, which is not stored.
     summary = masked.partition("\n")[0].removesuffix(".")
     return TerraformError(f"`{address}` failed: {abridged(summary, _MAX_SUMMARY_CHARACTERS)}")
 
@@ -236,7 +234,7 @@ def _with_document_if_readable(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
 
 
 def _unfinished_actions(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages) -> list[str]:
-    changed = messages.written()
+    changed = messages.created_or_updated()
     if changed and plan.printed is None:  # Without its text, it is unknown whether the plan has actions.
         plan = _with_document_if_readable(workdir, plan)
     return messages.actions.unfinished(plan.document or {}, changed)
@@ -255,7 +253,7 @@ def _rescue_rejected_state(
     """Back up the state that the backend rejected, and return the error for it."""
     mask_rejected_state(workdir)
     recorded = plan.prior_state.addresses if plan.prior_state else ()
-    resources = list(unrecorded_resources(messages.creations, recorded))
+    resources = list(unrecorded_resources(messages.new_ids, recorded))
     message = f"{workdir.binary.program} apply could not write the state to its backend"
     detail = messages.failure_report()
     if messages.backend_error:
@@ -270,6 +268,6 @@ def _rescue_rejected_state(
         message += f"; {interruption}"
     message = workdir.context.readable(message.encode(errors="backslashreplace"))
     detail = workdir.context.readable(detail.strip().encode(errors="backslashreplace"))
-    # A teardown creates no resources, so there are none to import.
+    # The category BACKEND makes nyl advise importing the new resources. A teardown creates none.
     category = FailureCategory.EXECUTION if plan.destroy else FailureCategory.BACKEND
     return TerraformError(message, category, retryable=False, interrupted=interruption is not None, detail=detail)

@@ -44,7 +44,7 @@ class ApplyMessages:
         """Each completed change, such as `("create", "aws_vpc.main")`."""
         self._written_ids: set[str] = set()
         """The `id` attribute of each resource that was created or updated."""
-        self.creations: dict[str, str | None] = {}
+        self.new_ids: dict[str, str | None] = {}
         """The ID of each new object by address: '' if it has none, and None if its creation did not finish."""
         self.backend_error = ""
         """The reason that the state was not saved. It is not masked."""
@@ -55,7 +55,7 @@ class ApplyMessages:
 
     def text(self, line: bytes) -> str | None:
         """Record a message, and return its text for the log, or None to omit it. Raises if the line is malformed."""
-        message = json.loads(line, parse_float=finite, parse_constant=no_constant)
+        message = json.loads(line, parse_float=finite, parse_constant=no_constant)  # rejects NaN and infinity
         kind = message.get("type")
         self._message_types.add(kind)
         if kind == "version" and not is_supported_format(message.get("ui", "1")):
@@ -83,13 +83,13 @@ class ApplyMessages:
 
     def destroyed(self, printed_plan: bytes) -> list[ResourceChange]:
         """Return the completed deletions and replacements. A resource that was not created again counts as deleted."""
+        if not self._is_supported_format:
+            return []
         created = {address for action, address in self._completed if action in ("create", "replace")}
         deleted = {address for action, address in self._completed if action in ("delete", "replace")}
         # A deposed object is the leftover of a failed replacement. The messages give it the address of the resource
         # that still exists, so only the plan's text distinguishes them. Two deletions mean that both are gone.
         deposed = set(_DEPOSED.findall(printed_plan.decode(errors="replace")))
-        if not self._is_supported_format:
-            return []
         changes = []
         for address in sorted(deleted):
             if address in created:
@@ -106,21 +106,21 @@ class ApplyMessages:
         deleted = {address for action, address in self._completed if action == "delete"}
         return [ResourceChange(address, ResourceAction.CREATE) for address in sorted(created - deleted)]
 
-    def written(self) -> set[str]:
-        """Return the addresses of the resources that were created or updated."""
+    def created_or_updated(self) -> set[str]:
+        """Return the addresses of all completed changes except deletions."""
         return {address for action, address in self._completed if action != "delete"}
 
     def proves_change_of(self, prior: PriorState) -> bool:
-        """Return whether the new state must differ from `prior`.
+        """Return whether the new state must differ from `prior`, so that the apply has raised its serial.
 
         A completed change is no proof: repairing drift can restore the stored values, and then nothing is written.
         """
-        deleted = {address for action, address in self._completed if action == "delete"}
         if not self._is_supported_format:
             return False
-        has_lost_resource = bool(deleted - self.written())
+        deleted = {address for action, address in self._completed if action == "delete"}
+        has_deleted_resource = bool(deleted - self.created_or_updated())
         has_new_id = bool(self._written_ids - prior.ids)
-        if has_lost_resource or has_new_id:
+        if has_deleted_resource or has_new_id:
             return True
         return any(value is not None and value != prior.outputs.get(name) for name, value in self._outputs.items())
 
@@ -142,7 +142,7 @@ class ApplyMessages:
 
     @property
     def all_outputs(self) -> Mapping[str, Any] | None:
-        """The module's outputs after the apply, or None if the messages do not have every value."""
+        """The same as `outputs`, or None if that lacks an output, such as a sensitive one."""
         return self._outputs if self._is_supported_format and not self._lacks_output_values else None
 
     def _note_progress(self, kind: str, message: Mapping[str, Any]) -> None:
@@ -175,7 +175,7 @@ class ApplyMessages:
 
     def _note_creation(self, hook: Mapping[str, Any], *, is_complete: bool) -> None:
         if hook.get("action") in ("create", "replace"):
-            self.creations[hook["resource"]["addr"]] = hook.get("id_value", "") if is_complete else None
+            self.new_ids[hook["resource"]["addr"]] = hook.get("id_value", "") if is_complete else None
 
 
 def _has_public_value(output: Mapping[str, Any]) -> bool:

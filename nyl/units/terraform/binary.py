@@ -7,20 +7,19 @@
 3. A version file, such as `.terraform-version`.
 
 `find_binary` then searches PATH and the version managers' directories. Without a version, the unit runs the one that a
-shell would run. There are three kinds of executable, and only the tool itself is *direct*:
+shell would run. Three kinds of executable can have the tool's name:
 
-    Executable                    is_script    Binary.is_direct
-    Terraform's own release       no           yes
-    a shim of mise or tenv        no           no
-    a wrapper script              yes          no
+    Executable                          is_script    Binary.is_direct
+    Terraform's own release             no           yes
+    a compiled shim of mise or tenv     no           no
+    a script, such as tfenv's           yes          no
 """
 
 import glob
-import mmap
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import partial
 from itertools import chain, product
 from pathlib import Path
 from typing import Any
@@ -39,62 +38,44 @@ from nyl.units.outcomes import FailureCategory
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.inputs import SOURCE
-from nyl.units.terraform.tool_version import PRODUCTS, query_version, version_in_output
+from nyl.units.terraform.tool_version import PRODUCTS, Binary, query_version, version_in_output
 
-_MAIN_PACKAGE = {
-    "terraform": "github.com/hashicorp/terraform",
-    "tofu": "github.com/opentofu/opentofu/cmd/tofu",
-    "terragrunt": "github.com/gruntwork-io/terragrunt",
-}
-_BUILD_INFO_BYTES = 16 * 1024 * 1024
-"""How far from the end of an executable to search for Go's build information. It precedes about 3 MiB of data."""
-_VERSION_MANAGERS = {
-    "tfenv and tofuenv": (
-        (
-            *("{TFENV_CONFIG_DIR}", "{TFENV_ROOT}", "{HOME}/.tfenv", "{XDG_CONFIG_HOME}/tfenv", "{HOME}/.config/tfenv"),
-            *("{TOFUENV_CONFIG_DIR}", "{TOFUENV_ROOT}", "{HOME}/.tofuenv", "{shim_root}"),
-        ),
-        ("versions/{version}/{program}",),
-    ),
-    "tenv": (("{TENV_ROOT}", "{TOFUENV_ROOT}", "{TFENV_ROOT}", "{HOME}/.tenv"), ("{Product}/{version}/{program}",)),
-    "tfswitch": (("{TF_INSTALL_PATH}", "{HOME}"), (".terraform.versions/{product}_{version}",)),
-    "asdf": (("{ASDF_DATA_DIR}", "{HOME}/.asdf"), ("installs/{product}/{version}/bin/{program}",)),
-    "mise": (
-        (
-            *("{MISE_INSTALLS_DIR}", "{MISE_DATA_DIR}/installs"),
-            *("{XDG_DATA_HOME}/mise/installs", "{HOME}/.local/share/mise/installs"),
-        ),
-        ("{product}/{version}/{program}", "{product}/{version}/bin/{program}"),
-    ),
-}
-"""Each version manager -> (its possible root directories, the paths of an executable in a root).
-
-`installed_versions` fills in the placeholders, with a result such as `$HOME/.tenv/OpenTofu/1.9.0/tofu`.
-"""
 _ANY_VERSION = "[0-9]*.[0-9]*.[0-9]*"
 _MAX_LISTED = 8
 
 
-class Binary(Struct, frozen=True, dict=True):
-    """An executable of a tool."""
+class _VersionManager(Struct, frozen=True):
+    """Where a version manager installs executables: at one of the `layouts` in one of the `roots`.
 
-    program: str
-    path: Path
-    version: str | None = None
-    """The version that it reports in the module directory, or None if `find_binary` did not need to query it."""
+    For `$HOME/.tenv/OpenTofu/1.9.0/tofu`, `{Product}` is `OpenTofu`, `{product}` is `opentofu` and `{program}` is
+    `tofu`. Names in capitals are environment variables. `{script_root}` is `/opt/x` for a script `/opt/x/bin/tofu`.
+    """
 
-    @cached_property
-    def is_direct(self) -> bool:
-        """Whether this is the tool itself according to its Go build information, rather than a shim or wrapper.
+    roots: Sequence[str]
+    layouts: Sequence[str]
 
-        If so, its exit codes are reliable and its version is the same in every directory.
-        """
-        line = f"path\t{_MAIN_PACKAGE.get(self.program)}\n".encode()
-        try:
-            with self.path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
-                return content.rfind(line, max(0, len(content) - _BUILD_INFO_BYTES)) >= 0
-        except (OSError, ValueError):  # unreadable or empty
-            return False
+
+_VERSION_MANAGERS = (
+    _VersionManager(  # tfenv and tofuenv
+        roots=[
+            *("{TFENV_CONFIG_DIR}", "{TFENV_ROOT}", "{HOME}/.tfenv", "{XDG_CONFIG_HOME}/tfenv", "{HOME}/.config/tfenv"),
+            *("{TOFUENV_CONFIG_DIR}", "{TOFUENV_ROOT}", "{HOME}/.tofuenv", "{script_root}"),
+        ],
+        layouts=["versions/{version}/{program}"],
+    ),
+    _VersionManager(
+        ["{TENV_ROOT}", "{TOFUENV_ROOT}", "{TFENV_ROOT}", "{HOME}/.tenv"], ["{Product}/{version}/{program}"]
+    ),
+    _VersionManager(["{TF_INSTALL_PATH}", "{HOME}"], [".terraform.versions/{product}_{version}"]),  # tfswitch
+    _VersionManager(["{ASDF_DATA_DIR}", "{HOME}/.asdf"], ["installs/{product}/{version}/bin/{program}"]),
+    _VersionManager(
+        roots=[
+            *("{MISE_INSTALLS_DIR}", "{MISE_DATA_DIR}/installs"),
+            *("{XDG_DATA_HOME}/mise/installs", "{HOME}/.local/share/mise/installs"),
+        ],
+        layouts=["{product}/{version}/{program}", "{product}/{version}/bin/{program}"],
+    ),
+)
 
 
 def select_binary(
@@ -168,13 +149,13 @@ def installed_versions(program: str, version: str, variables: Mapping[str, str])
     They are on PATH with a name such as `terraform1.5.7`, or in a version manager's directory.
     """
     values = {name: glob.escape(value) for name, value in variables.items() if value.startswith("/")}
-    if shim := next(filter(is_script, _on_path(program, variables)), None):
-        values["shim_root"] = glob.escape(str(shim.resolve().parent.parent))  # tfenv's default, wherever it is cloned
+    if script := next(filter(is_script, _on_path(program, variables)), None):
+        values["script_root"] = glob.escape(str(script.resolve().parent.parent))  # wherever tfenv is cloned
     name = PRODUCTS[program]
     values |= {"program": program, "version": version, "Product": name, "product": name.lower()}
     patterns = [f"{glob.escape(str(directory))}/{program}{version}" for directory in _search_path(variables)]
-    for roots, layouts in _VERSION_MANAGERS.values():
-        for root, layout in product(roots, layouts):
+    for manager in _VERSION_MANAGERS:
+        for root, layout in product(manager.roots, manager.layouts):
             with suppress(KeyError):  # the root's variable is not set
                 patterns.append(f"{root}/{layout}".format_map(values))
     for pattern in patterns:

@@ -32,7 +32,7 @@ from nyl.units.context import UnitContext, show_progress
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import FailureCategory
 from nyl.units.terraform.backend import BACKEND_RECORD, DEFAULT_WORKSPACE, check_backend, write_backend_block
-from nyl.units.terraform.binary import Binary, path_variable, select_binary
+from nyl.units.terraform.binary import path_variable, select_binary
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.inputs import SOURCE
 from nyl.units.terraform.plugin_cache import (
@@ -42,7 +42,7 @@ from nyl.units.terraform.plugin_cache import (
     locked_providers,
     plugin_cache_for_init,
 )
-from nyl.units.terraform.tool_version import COLLECT_RARELY, NO_EXTRA_ARGUMENTS
+from nyl.units.terraform.tool_version import COLLECT_RARELY, NO_EXTRA_ARGUMENTS, Binary
 from nyl.units.terraform.workdir import INIT_ARGUMENTS, REAL_BACKEND_RECORD, Workdir, backend_options, module_files
 
 _MAX_SOCKET_DIRECTORY = 80

@@ -66,7 +66,7 @@ def mask_rejected_state(workdir: Workdir) -> None:
 
 
 def unrecorded_resources(creations: Mapping[str, str | None], recorded: Collection[str]) -> Iterator[str]:
-    """Describe each of `ApplyMessages.creations`. `recorded` are the addresses in the state before the apply."""
+    """Describe each of `ApplyMessages.new_ids`. `recorded` are the addresses in the state before the apply."""
     for address, identifier in sorted(creations.items()):
         if identifier == _NO_ID:
             continue

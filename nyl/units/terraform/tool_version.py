@@ -1,21 +1,21 @@
 """Determine the version of terraform or tofu, such as `1.9.0`, from its executable or from a plan that it wrote."""
 
 import json
+import mmap
 import re
 import zlib
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
 from zipfile import BadZipFile, ZipFile
+
+from msgspec import Struct
 
 from nyl.core.canonical import digest
 from nyl.units.commands.steps import interruption_reason, replace_private_json
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import FailureCategory
 from nyl.units.terraform.error import TerraformError
-
-if TYPE_CHECKING:
-    from nyl.units.terraform.binary import Binary
 
 PRODUCTS = {"terraform": "Terraform", "tofu": "OpenTofu"}
 COLLECT_RARELY = {"GOGC": "400", "GOMEMLIMIT": "512MiB"}
@@ -27,9 +27,38 @@ _PARSED_COMMANDS = ("version", "show", "output", "workspace_list", "state_pull")
 NO_EXTRA_ARGUMENTS = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PARSED_COMMANDS}}
 """Environment variables for nyl's own queries, whose output it parses."""
 _VERSION_IN_JSON = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
+_MAIN_PACKAGE = {
+    "terraform": "github.com/hashicorp/terraform",
+    "tofu": "github.com/opentofu/opentofu/cmd/tofu",
+    "terragrunt": "github.com/gruntwork-io/terragrunt",
+}
+_BUILD_INFO_BYTES = 16 * 1024 * 1024
+"""How far from the end of an executable to search for Go's build information. It precedes about 3 MiB of data."""
 
 
-def query_version(binary: "Binary", unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
+class Binary(Struct, frozen=True, dict=True):
+    """An executable of a tool."""
+
+    program: str
+    path: Path
+    version: str | None = None
+    """The version that it reports in the module directory, or None if `find_binary` did not need to query it."""
+
+    @cached_property
+    def is_direct(self) -> bool:
+        """Whether this is the tool itself according to its Go build information, rather than a shim or wrapper.
+
+        If so, its exit codes are reliable and its version is the same in every directory.
+        """
+        line = f"path\t{_MAIN_PACKAGE.get(self.program)}\n".encode()
+        try:
+            with self.path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+                return content.rfind(line, max(0, len(content) - _BUILD_INFO_BYTES)) >= 0
+        except (OSError, ValueError):  # unreadable or empty
+            return False
+
+
+def query_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
     """Return the tool's version in the module directory. Raises TerraformError.
 
     A shim's version is not cached: those of mise and tenv are not scripts, but select a version by directory.
@@ -45,22 +74,20 @@ def query_version(binary: "Binary", unit: ResolvedUnit, context: ExecutionContex
     return version
 
 
-def version_in_output(
-    script: "Binary", unit: ResolvedUnit, context: ExecutionContext, folder: Path | None
-) -> str | None:
+def version_in_output(script: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str | None:
     """Like `query_version`, for a script that may print other text too. Return None if it prints no version."""
     match = _VERSION_IN_JSON.search(_version_output(script, unit, context, folder))
     return match[1].decode() if match else None
 
 
-def version_cache_file(binary: "Binary", context: ExecutionContext) -> Path:
+def version_cache_file(binary: Binary, context: ExecutionContext) -> Path:
     """Return the path at which an executable's version is cached. It changes whenever the executable does."""
     stat = binary.path.stat()
     key = digest(f"{binary.path!a} {stat.st_ino} {stat.st_size} {stat.st_mtime_ns} {stat.st_ctime_ns}")
     return context.cache / "terraform" / "versions" / f"{key.rpartition(':')[2]}.json"
 
 
-def check_version(binary: "Binary", version: str, unit: ResolvedUnit) -> None:
+def check_version(binary: Binary, version: str, unit: ResolvedUnit) -> None:
     """Raise TerraformError if a plan's version differs from `spec.version`, as it can with a wrapper."""
     wanted = unit.spec.get("version")
     if wanted is not None and wanted != version:
@@ -86,7 +113,7 @@ def release(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d+", version)[:3]))
 
 
-def _version_output(binary: "Binary", unit: ResolvedUnit, context: ExecutionContext, directory: Path | None) -> bytes:
+def _version_output(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, directory: Path | None) -> bytes:
     variables = {**COLLECT_RARELY, **NO_EXTRA_ARGUMENTS, "CHECKPOINT_DISABLE": "1"}
     result = context.run(
         [str(binary.path), "version", "-json"], variables=variables, cwd=directory, capture_stdout=True
@@ -106,7 +133,7 @@ def _version_error(reason: str) -> TerraformError:
     return TerraformError(reason, FailureCategory.VERSION)
 
 
-def _uncached_version(binary: "Binary", unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
+def _uncached_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
     program = binary.program
     path = binary.path
     try:

@@ -33,9 +33,8 @@ from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import FailureCategory, NativeCommand
 from nyl.units.terraform.analysis.configuration import SUFFIXES
 from nyl.units.terraform.backend import BACKEND_RECORD, DEFAULT_WORKSPACE, Backend, read_backend
-from nyl.units.terraform.binary import Binary
 from nyl.units.terraform.error import TerraformError
-from nyl.units.terraform.tool_version import NO_EXTRA_ARGUMENTS, planned_by, query_version
+from nyl.units.terraform.tool_version import NO_EXTRA_ARGUMENTS, Binary, planned_by, query_version
 from nyl.units.terraform.variable_support import var_command
 
 if TYPE_CHECKING:

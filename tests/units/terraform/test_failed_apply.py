@@ -6,10 +6,10 @@ import pytest
 
 from nyl.units.outcomes import FailureCategory
 from nyl.units.terraform.applies import run_apply
-from nyl.units.terraform.binary import Binary
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.plans import SavedPlan
 from nyl.units.terraform.saved_plans import PriorState
+from nyl.units.terraform.tool_version import Binary
 from nyl.units.terraform.workdir import Workdir
 from tests.units.building import Bench, unit
 

@@ -9,10 +9,10 @@ import pytest
 
 from nyl.units.terraform.apply_output import ApplyMessages
 from nyl.units.terraform.backend import BACKEND_RECORD
-from nyl.units.terraform.binary import Binary
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.helm_releases import without_quoted_objects, without_release_metadata
 from nyl.units.terraform.plans import SavedPlan, make_plan, plan_text
+from nyl.units.terraform.tool_version import Binary
 from nyl.units.terraform.workdir import Workdir
 from tests.units.building import Bench, unit
 

@@ -8,8 +8,7 @@ from pathlib import Path
 import pytest
 
 from nyl.core import tracing
-from nyl.units.terraform.binary import Binary
-from nyl.units.terraform.tool_version import query_version
+from nyl.units.terraform.tool_version import Binary, query_version
 from tests.units.terraform.modules import Module
 
 

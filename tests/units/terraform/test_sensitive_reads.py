@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from nyl.units.terraform.binary import Binary
 from nyl.units.terraform.sensitive import mask_plan, mask_state, mask_variables, may_generate_sensitive_values
+from nyl.units.terraform.tool_version import Binary
 from nyl.units.terraform.workdir import Workdir
 from tests.units.building import Bench, unit
 

@@ -7,7 +7,8 @@ results in a `FileReads`, named `reads` throughout:
     source_dir = "../lambda"    The provider may read this directory, so its files go into `reads.possible`.
     file(var.unknown)           This could read any file, so the line goes into `reads.unbounded`, for a warning.
 
-The required and possible files become part of the unit's execution key and checkout.
+`reads.add` records a required file, and `reads.mention` records the possible files that a string may refer to. Both
+become part of the unit's execution key and checkout.
 
 A `Scope` evaluates the expressions in one call of a module. In the resulting strings, `ANY` stands for unknown text
 and `CLONE` for the absolute path of the repository root. `is_known` accepts only a string without `ANY`.
@@ -27,7 +28,7 @@ from nyl.units.terraform.analysis.file_reads import SYMLINK, FileReads
 from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan
 from nyl.units.terraform.analysis.scan_warnings import file_warnings, unpinned_modules, unpinned_warnings
 from nyl.units.terraform.analysis.syntax import HclBlock
-from nyl.units.terraform.analysis.values import ANY, CLONE, Choice, Value, either, elements, is_known
+from nyl.units.terraform.analysis.values import ANY, CLONE, Choice, Value, either, is_known
 from nyl.units.terraform.analysis.variables import automatic_var_files
 
 _COMMAND_ARGUMENTS = ("command", "commands", "program", "interpreter", "args", "working_dir")
@@ -54,18 +55,13 @@ _WORD = re.compile(r"""[^\s"'`=;,:@|&<>()]+""")
 def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables) -> DiscoveredInputs:
     """Return the files in `tree` that a root module can read, and warnings about inputs that nyl cannot track.
 
-    `request.declared` has all files that the spec selects, and `request.listed` only those that the user added for the
-    module to read. For a module in `app`:
-
-        spec.files               declared           listed
-        not set                  app/*              nothing
-        [app, policies/*.json]   both entries       only the JSON files, because `app` selects a module
-
-    The result's `unused` has the declared files that the module certainly does not read.
+    `variables` supplies the input variables, and records which were read, for the scan's cache.
     """
     root = request.root
-    declared = frozenset(request.declared)
-    reads = FileReads(tree, root, request.program, frozenset(request.listed))
+    # For the module `app` with `files: [app, data/*.json]`, both entries are selected, and the JSON files are extra.
+    selected_files = frozenset(request.declared)
+    extra_files = frozenset(request.listed)
+    reads = FileReads(tree, root, request.program, extra_files)
     # These are read although no expression names them, such as `terraform.tfvars` and `.terraform-version`.
     # `request.path` is `root` as the spec writes it. `add` records the symlinks on the way, and skips a missing file.
     automatic_files = (posixpath.join(root, ".terraform.lock.hcl"), *automatic_var_files(tree, root))
@@ -73,7 +69,7 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
         reads.add(file)
 
     module = reads.module(root)
-    scope = Scope(module, variables.value, partial(_workspace, module, variables), reads)
+    scope = Scope(module, argument=variables.value, workspace=partial(_workspace, module, variables), reads=reads)
     unpinned: Mapping[str, Location] = {}
     try:
         scopes = list(_scan_module(scope, reads))
@@ -85,7 +81,7 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
     blocks = [block for scanned in scanned_modules for block in scanned.blocks]
     program_blocks = [block.location for block in blocks if runs_program(block)]
     if program_blocks:
-        _add_program_files(reads, declared)
+        _add_program_files(reads, selected_files)
     if request.spec.get("prepare"):  # `spec.prepare` may download the local modules that were not found.
         reads.missing_modules.clear()
 
@@ -96,7 +92,7 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
         required=frozenset(reads.required),
         possible=frozenset(reads.possible),
         warnings=tuple(sorted(warnings, key=lambda warning: (warning.location, warning.message))),
-        unused=frozenset() if may_read_any_file else declared - reads.required - reads.possible,
+        unused=frozenset() if may_read_any_file else selected_files - reads.required - reads.possible,
         # Whether the plan can change although the commit stays the same.
         has_outside_inputs=any(map(_reads_changing_data, blocks)) or bool(unpinned),
     )
@@ -149,11 +145,13 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
         seen.add(identity)
         if isinstance(value, Choice):  # one of several values, as from `var.unknown ? "a.sh" : "b.sh"`
             queue += [(name, option) for option in value.options]
-        elif isinstance(value, list | dict):
-            for key, item in elements(value):
-                # A map's key acts as an argument's name. A list has indexes, and a set maps each item to itself.
-                is_map_key = is_known(key) and key != item
-                queue.append((key if is_map_key else name, item))
+        elif isinstance(value, list):
+            queue += [(name, item) for item in value]
+        elif isinstance(value, dict):
+            for key, item in value.items():
+                is_set_item = key == item  # A set is stored as a map from each item to itself.
+                # A map's key acts as an argument's name, as in `{ script = "run.sh" }`.
+                queue.append((key if is_known(key) and not is_set_item else name, item))
         elif isinstance(value, str):
             _scan_string(block, name, value, reads)
 
@@ -210,17 +208,15 @@ def runs_program(block: HclBlock) -> bool:
     return address in (("provisioner", "local-exec"), ("data", "external")) or any(map(runs_program, block.blocks))
 
 
-def _add_program_files(reads: FileReads, declared: frozenset[str]) -> None:
-    """Record in `reads.possible` the files that a script is likely to open.
-
-    These are the targets of the symlinks among the `declared` files. If a module outside those files runs a program,
-    such as `../modules/build`, its whole directory is added too.
-    """
-    for path in declared:
+def _add_program_files(reads: FileReads, selected_files: frozenset[str]) -> None:
+    """Record in `reads.possible` the files that a script is likely to open."""
+    for path in selected_files:
+        # A script may follow a symlink. That can lead to a large directory, so prefer the files in `spec.files`.
         if reads.tree.mode(path) == SYMLINK:
             reads.mention(f"{CLONE}/{path}", narrow=True)
     for module in reads.loaded.values():
-        if declared.isdisjoint(module.files) and any(map(runs_program, module.blocks)):
+        # A module elsewhere, such as `../modules/build`, may run any script in its directory.
+        if selected_files.isdisjoint(module.files) and any(map(runs_program, module.blocks)):
             reads.mention(f"{CLONE}/{module.directory}")
 
 

@@ -52,8 +52,9 @@ def can_move(source: object, version: object) -> bool:
         # Keep the `+` of a tag such as `v1.0+build`, which `parse_qs` would turn into a space.
         query = parse_qs(source.partition("?")[2].replace("+", "%2B"))
         ref = (query.get("ref") or query.get("rev") or [""])[0]
-        may_hide_pin = ANY in (ref or _CREDENTIALS.sub("", source))  # Unknown text could be or contain a fixed ref.
-        if may_hide_pin:
+        # Unknown text may be a fixed ref, as in `?ref=${var.ref}`. Without a ref, it may add one: `git::${var.url}`.
+        text_with_ref = ref or _CREDENTIALS.sub("", source)
+        if ANY in text_with_ref:
             return False
         is_pinned = ref.startswith(("tags/", "refs/tags/")) or _FIXED_REF.fullmatch(ref)
         return not is_pinned
@@ -81,13 +82,14 @@ def _combined_warning(problem: str, blocks: Mapping[str, Location], fix: str) ->
 
 def file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence[Location]) -> Iterator[Diagnostic]:
     """Report the files that the execution key or the checkout may lack. `program_blocks` run a local program."""
-    if program_blocks and not request.spec.get("files"):
+    if program_blocks and not request.spec.get("files"):  # A program may build an archive from files that nyl misses.
         yield from _built_archive_warnings(reads)
     if request.spec["checkout"] == "files":
         yield from map(_partial_checkout_warning, (*program_blocks, *reads.unbounded))
-    # If `spec.files` lists a file that no known path reads, assume that the user listed it for an unknown path.
-    lists_other_files = not reads.required.issuperset(request.listed)
-    yield from path_warnings(reads, files_cover_unknown_paths=lists_other_files)
+    # `listed` has the data files in `spec.files`, and `required` those that the module is known to read. If the user
+    # listed any other file, assume that it is meant for a path that nyl cannot determine.
+    other_files = set(request.listed) - reads.required
+    yield from path_warnings(reads, files_cover_unknown_paths=bool(other_files))
 
 
 def _built_archive_warnings(reads: FileReads) -> Iterator[Diagnostic]:

@@ -27,7 +27,7 @@ def automatic_var_files(tree: SourceTree, root: str) -> list[str]:
 
 
 class RootVariables:
-    """Applies Terraform's precedence: default, environment variable, variable files in order, `spec.variables`.
+    """Applies Terraform's precedence: default, `TF_VAR_x`, variable files in order, `TF_CLI_ARGS`, `spec.variables`.
 
     `spec` is the unit's spec. Each of `var_files` is a path with its tree, because they can be in different commits.
     """
@@ -49,7 +49,7 @@ class RootVariables:
 
     @property
     def has_extra_arguments(self) -> bool:
-        """Whether `TF_CLI_ARGS` or a variant can pass files that the spec does not list."""
+        """Whether `TF_CLI_ARGS` or `TF_CLI_ARGS_<command>` can pass files that the spec does not list."""
         return any(self.environment(f"TF_CLI_ARGS{command}", "") for command in ("", "_init", "_plan", "_apply"))
 
     def value(self, name: str, default: Value) -> Value:

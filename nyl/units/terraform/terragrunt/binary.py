@@ -9,9 +9,8 @@ from nyl.core.tool_result import NOT_ON_PATH
 from nyl.units.commands.steps import replace_private_json
 from nyl.units.driver import ExecutionContext
 from nyl.units.outcomes import FailureCategory
-from nyl.units.terraform.binary import Binary
 from nyl.units.terraform.error import TerraformError
-from nyl.units.terraform.tool_version import version_cache_file
+from nyl.units.terraform.tool_version import Binary, version_cache_file
 
 _VERSION = re.compile(r"terragrunt version v?((\d+)\.\d+\S*)")
 

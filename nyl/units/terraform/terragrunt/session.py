@@ -33,7 +33,6 @@ from nyl.units.terraform.analysis.terragrunt.config import strings
 from nyl.units.terraform.analysis.terragrunt.exclusions import lists_action
 from nyl.units.terraform.analysis.values import ANY
 from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend, read_backend
-from nyl.units.terraform.binary import Binary
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.terragrunt import relay
 from nyl.units.terraform.terragrunt.binary import find_terragrunt
@@ -48,6 +47,7 @@ from nyl.units.terraform.terragrunt.checks import (
 from nyl.units.terraform.terragrunt.errors import ERROR_STARTS, dependency_error, is_missing_output
 from nyl.units.terraform.terragrunt.mocks import MockFiles
 from nyl.units.terraform.terragrunt.relay_installation import install_relay
+from nyl.units.terraform.tool_version import Binary
 from nyl.units.terraform_arguments import STOPPING, options_in
 
 _TERRAGRUNT_VARIABLES = {
