@@ -87,8 +87,8 @@ class Transport:
         self._session = requests.Session()
         # Proxies and certificates come from the unit's variables, not from nyl's own environment.
         self._session.trust_env = False
-        # As in the builders, SSL_CERT_FILE replaces the system's authorities. If the builder's `certs.d` has others,
-        # `ca_bundle` combines them with certifi's and those in SSL_CERT_FILE.
+        # `ca_bundle` has certifi's authorities, those in the builder's `certs.d`, and those in SSL_CERT_FILE.
+        # As in the builders, `adapter` also trusts the system's authorities, unless SSL_CERT_FILE is set.
         self._session.verify = self._options.tls.ca_bundle or variables.get("SSL_CERT_FILE") or True
         self._is_insecure = self._options.tls.is_insecure or repository.is_loopback
         # A failed TLS handshake is the normal response of an insecure registry, so it is not retried.
