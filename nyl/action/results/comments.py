@@ -30,8 +30,8 @@ from nyl.engine.rules.comment_approvals import Objection
 from nyl.github.actions import workflow_command
 from nyl.github.comments import text_limit
 from nyl.report.documents import Document
-from nyl.report.markdown.budget import SUMMARY_LIMIT, joined, linked
-from nyl.report.markdown.escape import clipped, code
+from nyl.report.markdown.budget import SUMMARY_LIMIT, joined
+from nyl.report.markdown.escape import clipped, code, linked
 from nyl.report.markdown.workflow_approvals import (
     WaitingUnit,
     approval_steps,

@@ -22,8 +22,8 @@ from nyl.core.sentences import command
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.next_steps import approval_argument
-from nyl.report.markdown.budget import Block, Part, Rank, linked
-from nyl.report.markdown.escape import code, fence, prose
+from nyl.report.markdown.budget import Block, Part, Rank
+from nyl.report.markdown.escape import code, fence, linked, prose
 from nyl.report.markdown.grouping import code_list, environments_of
 from nyl.report.markdown.outcomes import Outcome
 from nyl.report.markdown.workflow_approvals import workflow_name

@@ -41,6 +41,7 @@ _OPENS_PARENTHESIS = re.compile(r"\([^()]+")
 _CLOSES_PARENTHESIS = re.compile(r"[^()]+\)")
 _QUOTED = re.compile(r"((?<!\S)\(|)(?<![`\w])`([^`]+)`(\)?[,;:.!?]?)(?![`\w])")
 """Text in backticks. The groups are an opening parenthesis, the text, and the punctuation after it."""
+_URL = re.compile(r"https?://[A-Za-z0-9][A-Za-z0-9._~:/?#\[\]@!$&'*+,;=%-]*")
 _TAB_WIDTH = 4
 
 
@@ -86,6 +87,13 @@ def table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Return a table of single-line Markdown cells."""
     rule = ["---"] * len(headings)
     return "\n".join(map(_table_row, (headings, rule, *rows)))
+
+
+def linked(markdown: str, url: str) -> str:
+    """Link Markdown to an HTTP(S) URL. Return it unchanged for any other URL."""
+    if not _URL.fullmatch(url):
+        return markdown
+    return f"[{markdown}](<{url}>)"
 
 
 def html_code(text: str) -> str:

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from nyl.engine.model.results import EnvironmentReport, Shipment
-from nyl.report.markdown.budget import Block, Part, Rank, joined, linked
-from nyl.report.markdown.escape import fence, prose
+from nyl.report.markdown.budget import Block, Part, Rank, joined
+from nyl.report.markdown.escape import fence, linked, prose
 from nyl.report.markdown.grouping import code_list
 from nyl.report.markdown.listings import folded
 from nyl.report.markdown.run_details import MarkdownContext

@@ -36,8 +36,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Incident
 from nyl.engine.rules.next_steps import DIGEST, ROLLBACK_REASON
-from nyl.report.markdown.budget import linked
-from nyl.report.markdown.escape import code
+from nyl.report.markdown.escape import code, linked
 from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.markdown.workflow_approvals import from_branch, workflow_name
 
