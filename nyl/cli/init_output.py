@@ -118,7 +118,7 @@ def _workflow_lines(workflows: "PlacedWorkflows") -> Iterator[str]:
 
 
 def _triggers(workflows: "PlacedWorkflows") -> str:
-    if not workflows.has_plans:
+    if not workflows.has_enabled_unit:
         return "They have no unit to plan yet."
     if workflows.deploys:
         return f"They plan pull requests and deploy pushes to {workflows.branch}."
@@ -184,7 +184,7 @@ def _next_steps(folder: Path, initialized: "Initialized", workflows: "PlacedWork
         yield "  # If other jobs deploy these units, turn them off in this pull request"
         yield "  # Before you merge, unless nyl has deployed this project:"
         yield "  nyl state init --all"
-    if workflows and workflows.has_plans and new_workflows:
+    if workflows and workflows.has_enabled_unit and new_workflows:
         yield "  # Push a branch and open a pull request to see its plan"
     if not wrote_github_files:
         yield "  nyl validate"

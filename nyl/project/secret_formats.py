@@ -70,6 +70,7 @@ def _dotenv_values(data: bytes, what: str) -> dict[str, str]:
             line = binding.original.line + leading_whitespace.count("\n")
             raise unavailable(f"{what}, line {line}, is not a valid .env entry", "write KEY=value and close all quotes")
         if binding.key is not None and binding.value is not None:
+            # python-dotenv decodes too many escape sequences, so parse a quoted value again.
             values[binding.key] = _quoted_value(binding.original.string) or binding.value
     return values
 
@@ -77,7 +78,7 @@ def _dotenv_values(data: bytes, what: str) -> dict[str, str]:
 def _quoted_value(entry: str) -> str | None:
     """Return the value of a quoted entry such as `KEY="a\\nb"`, or None if it has no quotes.
 
-    This decodes only `_ESCAPES`. python-dotenv also decodes sequences such as `\\b`, which would corrupt a password.
+    This decodes only `_ESCAPES`. Decoding others, such as `\\b`, would corrupt a password.
     """
     match = _QUOTED_VALUE.match(entry)
     if match is None:

@@ -61,31 +61,29 @@ def secrets_provider(
     if config.has_placeholder:
         # The file or command depends on the environment, but none is selected, as in `nyl render`. Provide no secrets
         # instead of failing, because Helm may be able to download a chart with its own credentials.
-        source = "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
-        return _ReadOnce(read=dict, source=source)  # `dict()` is an empty mapping
+        advice = "set it in an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
+        return _ReadOnce(read=dict, advice=advice)  # `dict()` is an empty mapping
     if config.provider is SecretsProviderKind.COMMAND:
-        return _ReadOnce(lambda: read_command(config.command, run), f"the output of {config.command[0]}")
+        return _ReadOnce(lambda: read_command(config.command, run), f"set it in the output of {config.command[0]}")
     name = config.file or ""
     path = folder / name
     if config.provider is SecretsProviderKind.SOPS:
-        return _ReadOnce(lambda: read_sops(path, run, name), name)
-    return _ReadOnce(lambda: read_file(path, repository), name)
+        return _ReadOnce(lambda: read_sops(path, run, name), f"set it in {name}")
+    return _ReadOnce(lambda: read_file(path, repository), f"set it in {name}")
 
 
 def how_to_set(provider: SecretsProvider, key: str) -> str:
     """Return the instruction for setting a secret, such as "set `NYL_SECRET_DB_PASSWORD`"."""
     if isinstance(provider, VariableSecrets):
         return f"set `{variable_of(key)}`"
-    source = provider.source if isinstance(provider, _ReadOnce) else "the secrets provider"
-    return f"set it in {source}"
+    return provider.advice if isinstance(provider, _ReadOnce) else "set it in the secrets provider"
 
 
 class _ReadOnce:
     """Loads all secrets on first use and caches the result or the error."""
 
-    def __init__(self, read: Callable[[], Mapping[str, str]], source: str) -> None:
-        self.source = source
-        """Where the secrets come from, such as `secrets.yaml`. `how_to_set` prints it after "set it in"."""
+    def __init__(self, read: Callable[[], Mapping[str, str]], advice: str) -> None:
+        self.advice = advice
         self._read = read
         self._lock = threading.Lock()
         self._values: Mapping[str, str] | None = None
@@ -157,7 +155,7 @@ def read_command(argv: Sequence[str], run: RunProgram) -> dict[str, str]:
         output = run(argv, _TIMEOUT_SECONDS)
     except OSError as error:
         raise _program_error(argv[0], error) from None
-    return secret_values(output, f"the output of {argv[0]}")
+    return secret_values(output, f"set it in the output of {argv[0]}")
 
 
 def read_sops(path: Path, run: RunProgram, name: str = "") -> dict[str, str]:

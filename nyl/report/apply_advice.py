@@ -23,9 +23,9 @@ from nyl.report.terminal import one_line, wrapped
 _NO_DESTROY = "--no-destroy"
 
 
-def apply_advice(sections: Sequence[EnvironmentReport], command: str, line: str) -> str:
-    """Return the advice to run `line`, such as `nyl reconcile -e dev`, with options. `command` is then "reconcile"."""
-    destruction_options = list(_destruction_options(sections, command))
+def apply_advice(sections: Sequence[EnvironmentReport], subcommand: str, line: str) -> str:
+    """Return the advice to run `line`, such as `nyl reconcile -e dev`, whose `subcommand` is "reconcile"."""
+    destruction_options = list(_destruction_options(sections, subcommand))
     full_line = " ".join([line, *destruction_options])
     full_approvals = list(_approvals(sections, approval_argument))
     if _NO_DESTROY not in destruction_options:
@@ -35,7 +35,7 @@ def apply_advice(sections: Sequence[EnvironmentReport], command: str, line: str)
     safe_line = f"{line} {_NO_DESTROY}"
     safe_approvals = list(_approvals(sections, _approval_without_deletions))
     # The commands differ if the full one has --allow-teardown, or approves a deletion.
-    full_permits_more = full_line != safe_line or full_approvals != safe_approvals
+    full_permits_more = (full_line, full_approvals) != (safe_line, safe_approvals)
     is_rollback = any(section.is_rollback for section in sections)
     if full_permits_more and (is_rollback or _is_clone_outdated(sections)):
         # These deletions result from an older commit or state, and no one asked for them. The first command that the

@@ -23,11 +23,11 @@ from nyl.report.findings import policy_sentences
 from nyl.report.reasons import reworded
 from nyl.report.terminal import colored, inert_lines, one_line, wrapped
 
-FOLLOW_ON_CHANGES = (
+PROVISIONAL_PLAN_NOTE = (
     "If an assumed input changes, the unit may make other changes. A run that is limited to this plan then waits "
     "before a deletion or replacement that is not shown here, unless the replacement is routine."
 )
-"""A provisional plan's note. A replacement is routine if, for example, `spec.routineReplacements` has its type."""
+"""A *routine* replacement needs no approval, such as one whose resource type is in `spec.routineReplacements`."""
 
 
 def checks_text(unit: UnitReport) -> str:
@@ -74,11 +74,11 @@ def policies_text(unit: UnitReport) -> str:
     return "\n".join([f"Policy checks of {unit.unit}:", *policy_lines(unit), ""]) if unit.policies else ""
 
 
-def forecast_notes(forecast: ForecastBasis) -> list[str]:
+def provisional_plan_notes(forecast: ForecastBasis) -> list[str]:
     """List the assumed and unknown inputs of a provisional plan, and what happens if an assumed one changes."""
     inputs = (("assumed", forecast.assumed), ("unknown", forecast.unknown))
     notes = [f"{label}: {reworded(name)}" for label, names in inputs for name in names]
-    return [*notes, FOLLOW_ON_CHANGES] if forecast.assumed else notes
+    return [*notes, PROVISIONAL_PLAN_NOTE] if forecast.assumed else notes
 
 
 def empty_state_lines(unit: UnitReport) -> Iterator[str]:

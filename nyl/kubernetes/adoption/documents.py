@@ -20,7 +20,7 @@ from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.catalog.applications import finalizers
 from nyl.kubernetes.catalog.options import merged_options
 from nyl.kubernetes.model.resources import ApplicationDeletionPolicy, ResourcePolicy, SyncDefaults
-from nyl.project.parsing.kind_schemas import rendered_schema
+from nyl.project.parsing.kind_schemas import resource_spec_schema
 from nyl.project.parsing.template_tags import has_template_tags
 
 _CASCADE = finalizers(ApplicationDeletionPolicy.FOREGROUND)[0]
@@ -49,7 +49,7 @@ def group_settings(application: Application, argocd_namespace: str) -> dict[str,
     """Return the settings that only a group can have. Raises NotConvertible for an invalid sync policy."""
     metadata = application.metadata
     policy = application.spec.sync_policy
-    if Validator(rendered_schema("ApplicationGroup")).problems({"syncPolicy": policy}):
+    if Validator(resource_spec_schema("ApplicationGroup")).problems({"syncPolicy": policy}):
         fix = "compare it with `nyl schema ApplicationGroup`"
         raise NotConvertible("Its `syncPolicy` has an invalid or unsupported field.", fix)
     options = sorted(merged_options((), policy.get("syncOptions", [])))

@@ -21,7 +21,7 @@ from nyl.core.schemas import Validator
 from nyl.kubernetes.declared.targets import EffectiveTarget
 from nyl.kubernetes.model.manifests import digest_of
 from nyl.kubernetes.model.resources import GroupDocument
-from nyl.project.parsing.kind_schemas import rendered_schema
+from nyl.project.parsing.kind_schemas import resource_spec_schema
 from nyl.project.parsing.template_tags import has_template_tags
 from nyl.project.parsing.values import ValidatedResource, resource_error, schema_errors
 from nyl.project.templating.problems import report_problems
@@ -179,4 +179,4 @@ def _spec_subject(document: GroupDocument, line_of: Callable[[str], int]) -> Val
 
 @cache
 def _validator() -> Validator:
-    return Validator(rendered_schema("ApplicationGroup"))
+    return Validator(resource_spec_schema("ApplicationGroup"))

@@ -34,7 +34,7 @@ class RecordingTree:
     @property
     def reads(self) -> "TreeReads":
         """The reads so far."""
-        return TreeReads(dict(self._entries), dict(self._directory_digests), dict(self._suffix_digests))
+        return TreeReads(dict(self._entries), folders=dict(self._directory_digests), names=dict(self._suffix_digests))
 
     def files(self, suffixes: tuple[str, ...]) -> Mapping[str, str]:
         """List files and record the listing."""

@@ -1,6 +1,6 @@
 """Build Environments and the other non-unit resources from documents that have passed their JSON Schema.
 
-Each `build_*` function takes the documents of one kind with their locations, and returns typed resources by name.
+Most functions take the documents of one kind with their locations, and return typed resources by name.
 Build repositories and groups first, because an Environment can refer to the former and gets defaults from the latter.
 """
 
@@ -133,7 +133,7 @@ def build_policies(documents: Iterable[tuple[_Document, Location]]) -> dict[str,
 def build_preview(
     name: str, labels: Mapping[str, str], spec: Mapping[str, Any], location: Location, commit: str | None = None
 ) -> Environment:
-    """Build a preview that deploys `commit`, which need not be on any branch. Without one, it is only a sample."""
+    """Build a preview that deploys `commit`, which needs no branch. Without it, build a sample to check a template."""
     return replace(
         _environment(name, labels, spec, location, {}),
         source=EnvironmentSource(commit=commit, is_preview=commit is not None),

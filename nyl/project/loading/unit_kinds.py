@@ -15,7 +15,7 @@ from nyl.project.units import RenderedKind, UnitDocument, UnitKind, UnitKinds
 def kinds_in_use(
     units: Iterable[UnitDocument], kinds: UnitKinds, config: ProjectConfig, problems: Problems
 ) -> dict[tuple[str, str], RenderedKind]:
-    """Look up the driver for each API version and kind in use. Report every unit that has no driver."""
+    """Return each kind in use with its defaults, by API version and name. Report every unit of an unknown kind."""
     installed: dict[tuple[str, str], RenderedKind] = {}
     unknown: set[tuple[str, str]] = set()
     for unit in units:
@@ -41,7 +41,7 @@ def check_defaults(
     for name, fields in config.unit_defaults.items():
         matches = _kinds_named(name, kinds, used)
         if not matches:
-            known = [kind for version in kinds.groups() for kind in kinds.names(version)]
+            known = [kind for api_version in kinds.groups() for kind in kinds.names(api_version)]
             message = f"unknown unit kind `{name}` in [units.{name}]"
             problems.add(_config_error(config, name, message, suggest(name, known, "kind")))
             continue
@@ -53,7 +53,7 @@ def check_defaults(
 
 def _kinds_named(name: str, kinds: UnitKinds, used: Collection[tuple[str, str]]) -> list[UnitKind]:
     """Return the kinds that `[units.<name>]` may refer to. Several API versions can have a kind of that name."""
-    # Try the built-in version and those that the project's units use. If none has the kind, try all installed ones.
+    # Try the built-in API version, `UNITS`, and those in use. If none has the kind, try all installed API versions.
     versions = [UNITS, *(version for version, kind in used if kind == name and version != UNITS)]
     matches = [kind for version in versions if (kind := kinds.find(version, name)) is not None]
     return matches or [kind for version in sorted(kinds.groups()) if (kind := kinds.find(version, name)) is not None]

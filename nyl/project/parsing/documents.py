@@ -28,7 +28,7 @@ from nyl.project.parsing.envelope_scan import has_mistyped
 from nyl.project.parsing.envelopes import RawDocument, UnitText, decode, split_documents, split_unit
 from nyl.project.parsing.kind_schemas import (
     envelope_schema,
-    literal_schema,
+    resource_envelope_schema,
     resource_kinds,
     resource_schema,
     static_kinds,
@@ -223,7 +223,7 @@ class _FileParser:
 
     def _parse_application_group(self, document: RawDocument) -> None:
         parts, envelope = self._split(document)
-        if self._validate(envelope, parts.envelope, document, literal_schema("ApplicationGroup")):
+        if self._validate(envelope, parts.envelope, document, resource_envelope_schema("ApplicationGroup")):
             metadata = envelope["metadata"]
             group = GroupRecord(
                 metadata["name"],

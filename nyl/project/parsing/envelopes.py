@@ -238,15 +238,15 @@ def _reject_template_tags(lines: list[str], document: RawDocument, file: str) ->
             )
 
 
-def _inline_aliases(spec: str, envelope: str) -> str:
-    """Replace aliases to the envelope's anchors with their values, because a spec is parsed separately."""
+def _inline_aliases(spec: str, header: str) -> str:
+    """Replace `app: *n` with `app: "web"` if `header` has `name: &n web`, because a spec is parsed separately."""
 
     def resolve(alias: str) -> str:
         if re.search(rf"&{alias[1:]}\s", spec):  # the spec defines this anchor itself
             return alias
-        try:
-            return flow_text(parse_text(f"{envelope}\nspec: {alias}", "", 1)["spec"])
+        try:  # Let YAML resolve the alias, as the value of a field that follows the header.
+            return flow_text(parse_text(f"{header}\nspec: {alias}", "", 1)["spec"])
         except NylError:  # reported with its location when the envelope or spec is parsed
             return alias
 
-    return replace_spans(spec, "alias", resolve)
+    return replace_spans(spec, kind="alias", replace=resolve)

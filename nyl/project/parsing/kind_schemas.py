@@ -3,9 +3,9 @@
 `resource_schema("Environment")` loads `schemas/environment.json`. A spec that is a Jinja template cannot be validated
 until it is rendered, so such a document has two partial schemas:
 
-                          Without the spec    The rendered spec    The whole document
-    A unit                envelope_schema     spec_schema          unit_schema
-    An ApplicationGroup   literal_schema      rendered_schema      resource_schema
+                          Without the spec            The rendered spec       The whole document
+    A unit                envelope_schema             spec_schema             unit_schema
+    An ApplicationGroup   resource_envelope_schema    resource_spec_schema    resource_schema
 """
 
 import json
@@ -55,7 +55,7 @@ def resource_schema(kind: str) -> Mapping[str, Any]:
 
 
 @cache
-def literal_schema(kind: str) -> Mapping[str, Any]:
+def resource_envelope_schema(kind: str) -> Mapping[str, Any]:
     """Return the schema of a non-unit kind without its `spec`, which may be a template."""
     schema = resource_schema(kind)
     properties = {name: field for name, field in schema["properties"].items() if name != "spec"}
@@ -63,7 +63,7 @@ def literal_schema(kind: str) -> Mapping[str, Any]:
 
 
 @cache
-def rendered_schema(kind: str) -> Mapping[str, Any]:
+def resource_spec_schema(kind: str) -> Mapping[str, Any]:
     """Return the schema of a non-unit kind's rendered spec."""
     schema = resource_schema(kind)
     return {**schema["properties"]["spec"], "$defs": schema["$defs"]}

@@ -21,7 +21,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
 from nyl.project.parsing.envelopes import RawDocument, split_unit
-from nyl.project.parsing.kind_schemas import literal_schema, resource_schema
+from nyl.project.parsing.kind_schemas import resource_envelope_schema, resource_schema
 from nyl.project.parsing.template_tags import has_active_tags, has_template_tags
 from nyl.project.parsing.values import DocumentLines, parse_text, value_problems
 from nyl.project.resources import RELEASES, ReleaseRecord
@@ -60,7 +60,7 @@ def read_release(
         schema = resource_schema("Release")
     else:
         checked = envelope
-        schema = literal_schema("Release")  # has no `spec`
+        schema = resource_envelope_schema("Release")  # has no `spec`
     problems = value_problems(checked, file, DocumentLines(text, document.line), schema)
     if problems:
         return None, problems

@@ -17,17 +17,15 @@ from nyl.core.yaml.spans import scan_spans
 _TAG_START = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
 """Matches the start of a Jinja tag, but not the shell's `${#name}`."""
 
-_WHOLE_BLOCK = r"\{%[-+]?\s*(raw|macro|call|filter|set(?=\s+\w+\s*[-|%]))\b.*?\{%[-+]?\s*end\1\b.*?%\}"
-"""Matches a whole block such as `{% macro %}...{% endmacro %}` or `{% set a %}...{% endset %}`, but not `set a = 1`.
-
-Its text may be inserted anywhere, so a `#` in it need not start a YAML comment.
-"""
+_BLOCK_SET = r"set(?=\s+\w+\s*[-|%])"  # `set a %}`, `set a -%}` or `set a | trim`, but not `set a = 1`
+_WHOLE_BLOCK = rf"\{{%[-+]?\s*(raw|macro|call|filter|{_BLOCK_SET})\b.*?\{{%[-+]?\s*end\1\b.*?%\}}"
+"""Matches `{% macro %}...{% endmacro %}` and the like. A `#` in such a block need not start a YAML comment."""
 _STATEMENT = re.compile(rf"{_WHOLE_BLOCK}|\{{%.*?%\}}|(?<!\$)\{{#.*?#\}}", re.DOTALL)
 """Matches a `_WHOLE_BLOCK` block, any other `{% ... %}`, or a Jinja comment."""
 _EXPRESSION = re.compile(r"\{\{.*?(?:\}\}|$)", re.MULTILINE)
 """Matches `{{ ... }}`, or an unclosed `{{` up to the end of its line."""
 _ANY_TAG = re.compile(f"{_STATEMENT.pattern}|{_EXPRESSION.pattern}")
-"""Tries statements first, so that a `{{ ... }}` inside a statement is not matched on its own."""
+"""Searches a one-line comment, so it needs no flags. A `{{ ... }}` inside a statement is not matched on its own."""
 
 
 def has_template_tags(text: str) -> bool:

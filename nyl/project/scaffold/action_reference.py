@@ -52,8 +52,8 @@ def is_action_reference(text: str) -> bool:
 def is_installed_tag(action: str | None) -> bool:
     """Return whether `action` is `OWNER/nyl@TAG` with the release tag that nyl was installed from.
 
-    `gh actions-lock` rewrites `nyl@COMMIT` to `nyl@TAG`, and lists that text in the file `actions.lock`. If nyl wrote
-    the commit again, GitHub would not find the action in that file.
+    `gh actions-lock` rewrites `nyl@COMMIT` to `nyl@TAG`, and lists that text in the file `actions.lock`. Callers keep
+    such a value when they regenerate a workflow, because GitHub would not find `nyl@COMMIT` in that file.
     """
     installed, tag = installed_action(), _installed_tag()
     if installed is None or tag is None:

@@ -55,8 +55,9 @@ def is_unedited(content: bytes) -> bool:
     """Return whether a file is as nyl wrote it, apart from moved pins, `$/`, a lock's comment and line endings."""
     content = _normalized(content)
     header = _HEADER.match(content)
-    # `pins` keeps only the last pin of each action, so applying them changes a file whose steps use different ones.
-    has_one_pin_per_action = with_pins(content, pins(content)) == content
+    # Restoring the default pins would hide that a user has pinned only one of an action's steps differently.
+    last_pins = pins(content)
+    has_one_pin_per_action = all(pin == last_pins[action] for _, action, pin in _PIN.findall(content))
     if header is None or not has_one_pin_per_action:
         return False
     original = with_pins(with_relative_uses(content), _default_pins(content))

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError
 from nyl.project.loading.discovery import Project
-from nyl.project.scaffold.existing_workflows import generated_call, generation_options, granted_by_approval
+from nyl.project.scaffold.existing_workflows import approve_job_permissions, called_needed_workflow, generation_options
 from nyl.project.scaffold.team_workflows import called_permissions, missing_permissions
 from nyl.project.scaffold.workflow_templates import NEEDED_JOB, RECONCILE_WORKFLOW, NeededWorkflow
 
@@ -43,7 +43,7 @@ def call_errors(files: Mapping[str, bytes], project: Project) -> tuple[Diagnosti
         needed = needed_workflow(files, project)
     except NylError as error:
         return tuple(error.diagnostics)
-    reason = _outdated_reason(needed, generated_call(files), granted_by_approval(files))
+    reason = _outdated_reason(needed, called_needed_workflow(files), approve_job_permissions(files))
     if reason is None:
         return ()
     fix = "run `nyl update github` and commit the result"

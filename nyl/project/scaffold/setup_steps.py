@@ -35,7 +35,7 @@ from nyl.project.units import IMAGE_KIND
 
 _SETUP_TEMPLATE = Path(__file__).parent / "setup" / "action.yml"
 _DUMMY_STEP = re.compile(r"    - name: Check Git\n.*\n.*\n\n")
-"""The template's dummy step, and the blank line before the next step. Without one, it stays: an action needs a step."""
+"""Matches the template's dummy step only if another step follows, because an action needs at least one."""
 _HELM_RELEASE = re.compile(r"v?(?P<number>[3-9]\.\d+\.\d+)(\+.*)?")
 _VERSION_NOTES = {"Terragrunt": " (nyl requires 1.0 or later)"}
 _TOOL_INPUTS = {**VERSION_INPUTS, "Terragrunt": "VERSION", "Helm": "version"}
@@ -96,7 +96,7 @@ def installed_tools(setup: bytes) -> tuple[str, ...]:
 
 def version_warnings(project: Project, root: Path) -> Iterator[Diagnostic]:
     """Warn if no version of Terraform or OpenTofu suits all modules."""
-    for kind in VERSION_INPUTS:
+    for kind in VERSION_INPUTS:  # OpenTofu and Terraform
         versions = _tool_versions(project, kind, [root])
         if versions.rejecting_units:
             yield Diagnostic(
@@ -152,9 +152,9 @@ def _tool_versions(project: Project, kind: str, directories: Sequence[Path]) -> 
 
 
 def _versions_in(directories: Iterable[Path], tool: str) -> Iterator[str]:
-    """Yield the versions that files such as `.tool-versions` select at the top level ("") of each directory."""
+    """Yield the versions that files such as `.tool-versions` select at the top level of each directory."""
     for directory in directories:
-        yield from selected_versions(tool, [""], partial(read_file, directory))
+        yield from selected_versions(tool, directories=[""], read=partial(read_file, directory))
 
 
 def _enable_tool(block: str, tool: str, versions: Sequence[str]) -> str:

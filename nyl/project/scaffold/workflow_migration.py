@@ -23,7 +23,7 @@ from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.existing_workflows import (
     all_steps,
     as_mapping,
-    has_command_input,
+    is_nyl_action_step,
     jobs_of,
     load_workflow,
     steps_of,
@@ -95,7 +95,7 @@ def _settings(workflows: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
     schedules = value_at(workflows, "nyl-verify.yml", "on", "schedule")
     if not isinstance(schedules, list):
         schedules = []
-    nyl_steps = [step for job in jobs for step in steps_of(job) if has_command_input(step)]
+    nyl_steps = [step for job in jobs for step in steps_of(job) if is_nyl_action_step(step)]
     # Each of these becomes a setting only if all its occurrences have the same literal value.
     candidates = {
         "runner": [value_at(job, "runs-on") for job in jobs],
@@ -131,8 +131,8 @@ def _secrets_and_variables(workflows: Mapping[str, Any]) -> tuple[dict[str, list
         for scope in (workflow, *jobs_of(workflow), *steps):
             for name, value in as_mapping(value_at(scope, "env")).items():
                 is_generated = name in _GENERATED_VARIABLES or value == "${{ github.token }}"
-                is_users_entry = _SECRET_OR_VARIABLE.search(str(value)) or not is_generated
-                if is_users_entry:
+                # A user may have pointed a generated name at a secret or variable.
+                if not is_generated or _SECRET_OR_VARIABLE.search(str(value)):
                     # Normalize the spaces, so that equal expressions count as one value.
                     values[name].add(_SECRET_OR_VARIABLE.sub(r"${{ \1.\2 }}", str(value)))
     settings: dict[str, list[str]] = {"secrets": [], "variables": []}
@@ -149,7 +149,7 @@ def _secrets_and_variables(workflows: Mapping[str, Any]) -> tuple[dict[str, list
 
 def _runs_nyl_or_setup(step: Any) -> bool:
     """Return whether this is one of the steps with which an earlier release installed or ran nyl."""
-    return has_command_input(step) or value_at(step, "uses") == _SETUP or value_at(step, "name") in _OPERATION_STEPS
+    return is_nyl_action_step(step) or value_at(step, "uses") == _SETUP or value_at(step, "name") in _OPERATION_STEPS
 
 
 def _edits_without_setting(workflow: Any) -> Iterator[str]:
@@ -161,7 +161,7 @@ def _edits_without_setting(workflow: Any) -> Iterator[str]:
         for step in steps_of(job):
             uses = str(value_at(step, "uses") or "").partition("@")[0]
             is_generated = uses in _GENERATED_ACTIONS or value_at(step, "name") in _GENERATED_STEPS
-            if not is_generated and not has_command_input(step):
+            if not is_generated and not is_nyl_action_step(step):
                 yield f"the step `{value_at(step, 'name') or uses or ' '.join(str(value_at(step, 'run')).split()[:4])}`"
             elif uses == "actions/checkout":
                 added_inputs = (key for key in as_mapping(value_at(step, "with")) if key != "persist-credentials")

@@ -3,14 +3,9 @@
 If `x` is `build #42`, plain Jinja renders `title: {{ x }}` as `title: build #42`, and YAML drops `#42` as a comment.
 The right escaping depends on the scalar around the value, which is known only after rendering. `Printer.instrument`
 therefore rewrites the template to print a placeholder, and to record the value in `Printer.printed` for a later pass.
-
-Some values become text before they are printed: if `x` is None, `{{ 'v' ~ x }}` prints `vNone`. `Printer` notes such a
-value, a *part*, when it is converted. If a string that is printed later contains its text, here `None`, the part is
-attached to that string, and the later pass reports it. A string that a macro prints unescaped is a part too.
 """
 
 import re
-from collections import deque
 from collections.abc import Iterator
 from enum import IntEnum
 from typing import Any
@@ -21,6 +16,7 @@ from msgspec import Struct
 from nyl.core.yaml.scalars import ScalarRules, changes_type
 from nyl.core.yaml.spans import PLACEHOLDER, flow_text
 from nyl.project.templating.limits import LimitedEnvironment
+from nyl.project.templating.suspect_values import RecentSuspects, prints_as_yaml
 from nyl.project.templating.yaml_filters import YamlText, plain_data
 
 PLACEHOLDERS = re.compile(rf"{PLACEHOLDER}nyl(\d+){PLACEHOLDER}")
@@ -31,8 +27,6 @@ _CAPTURE = "nyl capture"
 _CONVERT = "nyl convert"
 _SAFE = re.compile(r"[\w/](?:[\w./@+=-]|[: ](?=[\w/]))*")
 """Text that needs no escaping in any scalar, such as `ghcr.io/shop:v1`."""
-_FRAGILE = re.compile(r"(?<!\S)#|[\\\n]|''")
-"""A comment sign, backslash, newline or doubled quote, which YAML may alter without an error."""
 _YAML_FILTERS = frozenset({"tojson", "quote", "indent", "safe"})
 _TEXT_FILTERS = frozenset({"join", "format", "replace", "string", "lower", "trim"})
 _CAPTURING = (nodes.Macro, nodes.CallBlock, nodes.FilterBlock, nodes.AssignBlock)
@@ -57,14 +51,13 @@ class Printed(Struct, frozen=True):
     text: str
     origin: TextOrigin
     parts: tuple[Any, ...]
-    """The values in `text` that may need a diagnostic: None, booleans, collections, and unescaped captured strings."""
+    """The *suspect values* in `text`, which may need a diagnostic: None, if `{{ 'v' ~ x }}` has printed `vNone`."""
 
 
 class Printer:
     """Rewrites the templates of a Jinja environment, and records the values that they print.
 
-    `instrument` inserts three filters: `_print` on each `{{ ... }}`, `_capture` on those in a macro, and `_convert` on
-    the operands of `~` or `join`. The last two note the parts that `_print` attaches. Call `start` for each template.
+    `{{ 'v' ~ x }}` becomes `{{ (('v' | convert) ~ (x | convert)) | print }}`. In a macro, `capture` replaces `print`.
     """
 
     def __init__(self, environment: LimitedEnvironment, rules: ScalarRules) -> None:
@@ -72,69 +65,45 @@ class Printer:
         """The values, by placeholder number."""
         self._environment = environment
         self._rules = rules
-        self._recent_parts: deque[tuple[str, Any]] = deque(maxlen=16)
-        """What `_convert` and `_capture` have noted, such as `("None", None)`. Older entries are not reported."""
+        self._suspects = RecentSuspects()
         environment.filters |= {_PRINT: self._print, _CAPTURE: self._capture, _CONVERT: self._convert}
 
     def start(self) -> None:
-        """Forget the conversions of the previous template."""
-        self._recent_parts.clear()
+        """Forget the suspect values of the previous template."""
+        self._suspects = RecentSuspects()
 
     def instrument(self, tree: nodes.Template) -> None:
         """Rewrite a parsed template in place, so that its output and string conversions pass through this printer."""
         _check_native_operands(tree)
-        self._instrument_output(tree)
+        _instrument_output(tree)
         _instrument_conversions(tree)
-
-    def _instrument_output(self, tree: nodes.Template) -> None:
-        """Apply `_print` or `_capture` to each `{{ ... }}`, passing the expression's origin and its literals."""
-        origins = _assigned_origins(tree)
-        # Captured text can pass through filters, such as `b64encode`, so it cannot contain placeholders.
-        captured = {id(output) for block in tree.find_all(_CAPTURING) for output in block.find_all(nodes.Output)}
-        for output in list(tree.find_all(nodes.Output)):
-            filter_name = _CAPTURE if id(output) in captured else _PRINT
-            for index, node in enumerate(output.nodes):
-                if not isinstance(node, nodes.TemplateData):
-                    literals = tuple(operand.value for operand in _operands(node) if isinstance(operand, nodes.Const))
-                    output.nodes[index] = _apply_filter(node, filter_name, int(_origin(node, origins)), literals)
 
     @pass_context  # prevents evaluation at compile time
     def _print(self, _: Any, value: Any, expression_origin: int, literals: tuple[Any, ...]) -> str:
-        """Return the draft's text for a `{{ ... }}`: the value itself if that is safe, or else a placeholder.
-
-        For example, a variable with the value 8080 or "web" is safe. A list or "build #42" is not, and neither is the
-        string "true", which would become a boolean. `literals` are the constants in the expression.
-        """
+        """Return the draft's text for a `{{ ... }}`, whose constants are `literals`: the value, or a placeholder."""
         value = plain_data(self._environment.check_printable(value))
         text = str(value)
-        if type(value) in (int, float):
+        if type(value) in (int, float):  # a number has no character that needs escaping
             return text
-        if isinstance(value, YamlText):
-            # The result of `to_yaml` or `native` is not ready to insert, as TextOrigin.YAML is: it may need indenting.
+        if isinstance(value, YamlText):  # the result of `to_yaml` or `native`, which may still need indenting
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=()))
-        if not isinstance(value, str):
-            # None, a boolean or a collection. It is its own part, which is reported if it ends up inside a string.
+        if not isinstance(value, str):  # None, a boolean or a collection, which is suspect inside a string
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=(value,)))
 
-        origin = TextOrigin(expression_origin)
-        # The author wrote this text if it is the default in `x | default('[]')`, or if `'a' if x` prints nothing.
-        is_from_template = text in literals or (not text and bool(literals))
-        if origin is TextOrigin.DATA and is_from_template:
-            origin = TextOrigin.COMPUTED
-        is_data = origin is TextOrigin.DATA
-        parts = () if is_data else self._parts_in(text)
-        if origin is TextOrigin.YAML:
-            return self._print_yaml(Printed(value, text, origin, parts), literals)
-        needs_escaping = bool(text) and not _SAFE.fullmatch(text)
-        if needs_escaping or parts or (is_data and changes_type(text, self._rules)):
-            return self._placeholder(Printed(value, text, origin, parts))
-        return text
+        origin = _string_origin(text, TextOrigin(expression_origin), literals)
+        suspects = () if origin is TextOrigin.DATA else self._suspects.found_in(text)
+        printed = Printed(value, text, origin, parts=suspects)
+        return self._print_escaped(printed, literals) if origin is TextOrigin.YAML else self._print_unescaped(printed)
 
-    def _parts_in(self, text: str) -> tuple[Any, ...]:
-        """Return the recently converted values whose text occurs in `text`, such as None for `vNone`."""
-        return tuple(value for part_text, value in self._recent_parts if part_text in text)
+    def _print_unescaped(self, printed: Printed) -> str:
+        """Print a string such as "web" as it is. "build #42" gets a placeholder, and so does a variable's "true"."""
+        needs_escaping = bool(printed.text) and not _SAFE.fullmatch(printed.text)
+        is_data = printed.origin is TextOrigin.DATA
+        if needs_escaping or printed.parts or (is_data and changes_type(printed.text, self._rules)):
+            return self._placeholder(printed)
+        return printed.text
 
-    def _print_yaml(self, printed: Printed, literals: tuple[Any, ...]) -> str:
+    def _print_escaped(self, printed: Printed, literals: tuple[Any, ...]) -> str:
         """Print text that the template has escaped. It gets a placeholder only if it has to be checked."""
         text = printed.text
         # Inside quotes, YAML alters a newline or a backslash. The later pass can warn of that only for a placeholder.
@@ -159,9 +128,8 @@ class Printer:
         if value is None or isinstance(value, list | dict):  # `flow_text` writes JSON, such as `null` for None
             return str(value) if prints_as_yaml(value) else flow_text(value)
         is_data = origin == TextOrigin.DATA and value not in literals
-        if isinstance(value, str) and is_data and _FRAGILE.search(value):
-            first_line = value.strip().partition("\n")[0]
-            self._recent_parts.append((first_line, value))
+        if isinstance(value, str) and is_data:
+            self._suspects.note_unescaped(value)
         return value
 
     @pass_context
@@ -170,11 +138,30 @@ class Printer:
         # `| string` on a collection explicitly requests that notation.
         if isinstance(value, bool | None) or (isinstance(value, list | tuple | dict) and function != "string"):
             self._environment.check_printable(value)
-            # Record a list's items as well as the list, because `[1, None] | join` prints only the items.
-            for part in (*value, value) if isinstance(value, list | tuple) else (value,):
-                if part is None or isinstance(part, bool | list | dict):
-                    self._recent_parts.append((str(part), part))
+            self._suspects.note_converted(value)
         return value
+
+
+def _string_origin(text: str, expression_origin: TextOrigin, literals: tuple[Any, ...]) -> TextOrigin:
+    """Return the origin of a printed string. It is not DATA if the template has supplied it instead of a variable."""
+    is_literal = text in literals  # the default in `x | default('[]')`
+    is_omitted_literal = not text and bool(literals)  # `'a' if x`, if `x` is false
+    if expression_origin is TextOrigin.DATA and (is_literal or is_omitted_literal):
+        return TextOrigin.COMPUTED
+    return expression_origin
+
+
+def _instrument_output(tree: nodes.Template) -> None:
+    """Apply `_print` or `_capture` to each `{{ ... }}`, passing the expression's origin and its literals."""
+    origins = _assigned_origins(tree)
+    # Captured text can pass through filters, such as `b64encode`, so it cannot contain placeholders.
+    captured = {id(output) for block in tree.find_all(_CAPTURING) for output in block.find_all(nodes.Output)}
+    for output in list(tree.find_all(nodes.Output)):
+        filter_name = _CAPTURE if id(output) in captured else _PRINT
+        for index, node in enumerate(output.nodes):
+            if not isinstance(node, nodes.TemplateData):
+                literals = tuple(operand.value for operand in _operands(node) if isinstance(operand, nodes.Const))
+                output.nodes[index] = _apply_filter(node, filter_name, int(_origin(node, origins)), literals)
 
 
 def _instrument_conversions(tree: nodes.Template) -> None:
@@ -246,12 +233,3 @@ def _called_name(node: nodes.Node) -> str:
 
 def _apply_filter(node: nodes.Node, name: str, *arguments: Any) -> nodes.Filter:
     return nodes.Filter(node, name, list(map(nodes.Const, arguments)), [], None, None, lineno=node.lineno)
-
-
-def prints_as_yaml(value: Any) -> bool:
-    """Return whether Python's text for a value is also YAML for the same value, as in `['a', 1]`."""
-    if isinstance(value, dict):
-        return prints_as_yaml([*value, *value.values()])
-    if isinstance(value, list):
-        return all(map(prints_as_yaml, value))
-    return value is not None and "\\" not in repr(value)

@@ -11,34 +11,24 @@
 | Quoted | `a: 'v{{ x }}'` | None | The error "null is inserted into a string" |
 | Block | The same in a block after `|` or `>` | Several lines | The lines, indented like the block |
 
-`to_yaml` and `native` return a `YamlText`, which has the original data in `value`. *Flow* style is inside `[]` or `{}`.
-A value's `origin` tells whether YAML syntax in it is probably accidental (DATA, as in `{{ x }}`), probably intended
-(COMPUTED, as in `{{ x | join(', ') }}`), or already escaped (YAML, as in `{{ x | tojson }}`).
+Each placeholder has a `Printed` with the value, its text and its origin. YAML syntax in the text is probably accidental
+(DATA, as in `{{ x }}`), probably intended (as in `{{ x | join(', ') }}`), or escaped (YAML, as in `{{ x | tojson }}`).
+The value is a `YamlText` after `| to_yaml`, and a `NativeText` after `| native`. *Flow* style is inside `[]` or `{}`.
 """
 
 import re
 from collections.abc import Sequence
+from functools import partial
 from itertools import islice
-from typing import Any
 
 import yaml
 
 from nyl.core.yaml.scalars import ScalarRules, StrictRules, changes_type, loses_spelling
 from nyl.core.yaml.spans import PLACEHOLDER, Span, flow_text, line_prefix, scan_spans
-from nyl.project.templating.drafts import PLACEHOLDERS, Printed, TextOrigin, prints_as_yaml
+from nyl.project.templating.drafts import PLACEHOLDERS, Printed, TextOrigin
 from nyl.project.templating.problems import ValueProblem
+from nyl.project.templating.suspect_values import QUOTE_FIX, suspect_problem
 from nyl.project.templating.yaml_filters import NativeText, YamlText
-from nyl.project.units import REFERENCE_KEYS
-
-_PYTHON_NOTATION = re.compile("['A-Z]")
-"""Finds a string, True, False or None in a collection's text. Without them, as in `[1, 2]`, the text is valid JSON."""
-
-_VARIABLES_BY_KIND = {"Environment": "environment", "Cluster": "cluster", "DeploymentTarget": "target"}
-
-_QUOTE_FIX = "use `| quote` without surrounding quotes to keep the string, or `| safe` to insert it as YAML"
-_REFERENCE_FIX = (
-    "its value is not known yet, so make it a whole field, as in `env: {values: {HOST: '{{ values.host | native }}'}}`"
-)
 
 
 class Insertion:
@@ -90,33 +80,33 @@ class Insertion:
         if span.kind == "comment":
             return " ".join(self._fill(source).splitlines())
         values = [self._printed[int(number)] for number in PLACEHOLDERS.findall(source)]
-        if any(isinstance(value.value, NativeText) for value in values):
+        if any(isinstance(printed.value, NativeText) for printed in values):
             return self._native(span, source, values[0])
         if span.kind == "plain":
             return self._plain(span, source, values)
-        self._check_parts(source, may_be_yaml=span.kind == "block")
+        self._report_suspects(source, may_be_yaml=span.kind == "block")
         return self._block(span, source, values) if span.kind == "block" else self._quoted(source, values)
 
-    def _native(self, span: Span, source: str, value: Printed) -> str:
+    def _native(self, span: Span, source: str, printed: Printed) -> str:
         """Replace the whole scalar, including its quotes, with the result of `| native`."""
         content = source if span.kind in ("plain", "block") else source[1:-1]
         if not PLACEHOLDERS.fullmatch(content):
             fix = "remove the text around the expression, or remove `| native` to insert the value as text"
             self.problems.append(ValueProblem(self._line, "`native` is used inside a string", fix, is_error=True))
             return flow_text(self._fill(content))
-        return value.text
+        return printed.text
 
     def _quoted(self, source: str, values: list[Printed]) -> str:
         text = self._fill(source)
         unquoted = _parse_scalar(f"- {source}")
-        if unquoted is not None and all(value.origin is not TextOrigin.YAML for value in values):
+        if unquoted is not None and all(printed.origin is not TextOrigin.YAML for printed in values):
             intended = self._fill(unquoted)
             # Keep the author's quotes if YAML reads the intended string from them. Otherwise, quote it again.
             return text if _parse_scalar(f"- {text}") == intended else flow_text(intended)
         # The template has done its own escaping, or the scalar is invalid. Leave the text as it is.
-        if any("\n" in value.text for value in values):
+        if any("\n" in printed.text for printed in values):
             self._warn("newlines inside quotes become spaces")
-        elif source.startswith('"') and any(_has_escape_sequence(value.text) for value in values):
+        elif source.startswith('"') and any(_has_escape_sequence(printed.text) for printed in values):
             self._warn("backslashes inside double quotes are read as escape sequences")
         return text
 
@@ -125,18 +115,18 @@ class Insertion:
         margin = min(re.findall(r"\n( *)[^ \n]", source), default="")  # of the least indented line that has text
 
         def indented(match: re.Match[str]) -> str:
-            value = self._printed[int(match[1])]
-            if value.origin is TextOrigin.YAML:
-                return value.text
-            if isinstance(value.value, YamlText):
+            printed = self._printed[int(match[1])]
+            if printed.origin is TextOrigin.YAML:
+                return printed.text
+            if isinstance(printed.value, YamlText):
                 # If the result of `to_yaml` starts a line, align its other lines with the first.
                 prefix = line_prefix(source, match.start())
-                return value.text.replace("\n", "\n" + (prefix if prefix.isspace() else margin))
-            lacks_indentation = re.search(rf"\n(?!{margin}| *$)", value.text, re.MULTILINE)
-            return value.text.replace("\n", "\n" + margin) if lacks_indentation else value.text
+                return printed.text.replace("\n", "\n" + (prefix if prefix.isspace() else margin))
+            lacks_indentation = re.search(rf"\n(?!{margin}| *$)", printed.text, re.MULTILINE)
+            return printed.text.replace("\n", "\n" + margin) if lacks_indentation else printed.text
 
         text = PLACEHOLDERS.sub(indented, source)
-        if all(value.origin is TextOrigin.DATA for value in values):
+        if all(printed.origin is TextOrigin.DATA for printed in values):
             # Parse the block as a list item in the column of its key, to compare what YAML reads with the values.
             dash = " " * span.parent + "- "  # `parent` is that column
             actual = _parse_scalar(f"{dash}{text}\n") or ""
@@ -144,44 +134,42 @@ class Insertion:
             # Trailing newlines are compared only under a header that strips them, such as `|-`.
             strips_newlines = "-" in source[:3]
             ignored = "" if strips_newlines else "\n"
-            if actual.rstrip(ignored) != intended.rstrip(ignored) and any(value.text for value in values):
+            if actual.rstrip(ignored) != intended.rstrip(ignored) and any(printed.text for printed in values):
                 self._warn("the block scalar changes the whitespace of an inserted string")
         return text
 
     def _plain(self, span: Span, source: str, values: list[Printed]) -> str:
         text = self._fill(source)
-        # The text before the scalar on its line. A blank one permits block style, so pretend "[" inside `[]` or `{}`.
-        prefix = "[" if span.in_flow else line_prefix(self._draft, span.start)
+        prefix = "" if span.in_flow else line_prefix(self._draft, span.start)  # it matters only in block style
         if PLACEHOLDERS.fullmatch(source):
             value = values[0].value
             if isinstance(value, YamlText):  # `to_yaml` can keep its block style only at the start of a line
-                return flow_text(value.value) if prefix.strip() else text.replace("\n", "\n" + prefix)
+                return text.replace("\n", "\n" + prefix) if _starts_line(span, prefix) else flow_text(value.value)
             if not isinstance(value, str):
                 return text if isinstance(value, bool) else flow_text(value)
         return self._plain_string(span, source, values, text, prefix)
 
     def _plain_string(self, span: Span, source: str, values: list[Printed], text: str, prefix: str) -> str:
-        """Return `text`, the scalar with its values filled in. Add quotes if YAML would truncate or reject it."""
-        has_data = any(value.origin is TextOrigin.DATA for value in values)
+        """Return `text`, in quotes if YAML would truncate or reject it. `prefix` precedes it on its line."""
+        has_data = any(printed.origin is TextOrigin.DATA for printed in values)
         events = _parse_in_position(text, span, prefix)  # empty if the text is invalid YAML
         parsed_string = _plain_scalar_value(events)  # None unless YAML reads one plain scalar
-        self._check_parts(source, may_be_yaml=parsed_string is None)
-        if any(value.origin is TextOrigin.YAML for value in values):
+        self._report_suspects(source, may_be_yaml=parsed_string is None)
+        if any(printed.origin is TextOrigin.YAML for printed in values):
             return text
-
-        # Compare what YAML reads with the intended string. If they agree, only its type or its padding can be wrong.
         intended = self._fill(_parse_scalar(f"- {source}") or source)
-        if parsed_string == intended:
+        if parsed_string == intended:  # as in `web`, or in `1.10`, whose type may be wrong
             return self._check_type(text, span) if has_data else text
         if parsed_string == intended.strip():
-            if has_data and any(value.text != value.text.strip() for value in values):
+            if has_data and any(printed.text != printed.text.strip() for printed in values):
                 self._warn("YAML removes the whitespace around an inserted string")
             return text
 
+        # YAML misreads the string. Quote it, unless the author may have meant it as YAML syntax.
         is_altered = parsed_string is not None  # as in `build #42`
         is_invalid_data = has_data and not events  # as in `*.example`
         if (is_altered or is_invalid_data) and not _may_be_structure(text, span, prefix, has_data=has_data):
-            return flow_text(intended)  # in double quotes
+            return flow_text(intended)
         if has_data:  # as in `[a, b]`, which may be intended as a list
             self._warn("an inserted string is parsed as YAML")
         return text
@@ -198,48 +186,21 @@ class Insertion:
             self._warn(f"the string {text!r} changes its type because it is not quoted")
         return text
 
-    def _check_parts(self, source: str, *, may_be_yaml: bool) -> None:
-        """Report the *parts* of a scalar: values that became text unescaped or as Python prints them, such as `None`.
-
-        `may_be_yaml` means that the text may be parsed as a structure, so that `['a']` can still become a list.
-        """
-        # `| native` can be suggested only if the expression fills the quotes, as in `'{{ x }}'`.
-        is_whole_value = source[0] in "'\"" and PLACEHOLDERS.fullmatch(source[1:-1])
-        native_fix = "use `| native` to keep the value's type, or `| tojson` for JSON text" if is_whole_value else None
+    def _report_suspects(self, source: str, *, may_be_yaml: bool) -> None:
+        """Report the values that became text in a way that is probably unintended, such as None in `v{{ x }}`."""
+        fills_quotes = source[0] in "'\"" and bool(PLACEHOLDERS.fullmatch(source[1:-1]))
+        check = partial(suspect_problem, raw_hint=self._raw_hint, fills_quotes=fills_quotes, may_be_yaml=may_be_yaml)
         for line, content in enumerate(source.split("\n"), self._line):
             for number in PLACEHOLDERS.findall(content):
-                for part in self._printed[int(number)].parts:
-                    self._report_part(part, line, native_fix, may_be_yaml=may_be_yaml)
-
-    def _report_part(self, part: Any, line: int, native_fix: str | None, *, may_be_yaml: bool) -> None:
-        if isinstance(part, str):
-            reason = "a macro or block inserts a string with special characters without escaping it"
-            self.problems.append(ValueProblem(line, reason, _QUOTE_FIX))
-        elif isinstance(part, bool):
-            reason = f"a boolean inside a string is written as `{part}`"
-            fix = f"use `| tojson` to write `{flow_text(part)}`"
-            self.problems.append(ValueProblem(line, reason, native_fix or fix))
-        elif part is None:
-            null_filter = "native" if native_fix else "tojson"
-            fix = f"set the value, or use `| default('', true)` for an empty string or `| {null_filter}` for `null`"
-            self.problems.append(ValueProblem(line, "null is inserted into a string", fix, is_error=True))
-        elif _PYTHON_NOTATION.search(str(part)):
-            reason = f"a {'mapping' if isinstance(part, dict) else 'list'} is inserted into a string"
-            is_valid = may_be_yaml and prints_as_yaml(part)
-            fix = f"{native_fix or 'use `| tojson` or `| join`'}; {self._raw_hint}"
-            if isinstance(part, dict) and not REFERENCE_KEYS.isdisjoint(part):
-                reason = "a reference is inserted into a string"
-                fix = _REFERENCE_FIX
-            elif isinstance(part, dict) and (variable := _VARIABLES_BY_KIND.get(str(part.get("kind")))):
-                fix = f"use `{variable}.metadata.name` for its name; {self._raw_hint}"
-            self.problems.append(ValueProblem(line, reason, fix, is_error=not is_valid))
+                problems = (check(suspect, line) for suspect in self._printed[int(number)].parts)
+                self.problems += filter(None, problems)
 
     def _fill(self, source: str) -> str:
         """Replace the placeholders with their values' text, without any escaping."""
         return PLACEHOLDERS.sub(lambda match: self._printed[int(match[1])].text, source)
 
     def _warn(self, reason: str) -> None:
-        self.problems.append(ValueProblem(self._line, reason, _QUOTE_FIX))
+        self.problems.append(ValueProblem(self._line, reason, QUOTE_FIX))
 
 
 def _has_escape_sequence(text: str) -> bool:
@@ -254,8 +215,11 @@ def _may_be_structure(text: str, span: Span, prefix: str, *, has_data: bool) -> 
     if span.in_flow and re.search(r"[,\[\]{}]", text):
         return True
     # Text that starts a line may be whole entries, unless it is a variable that serves as a key: `{{ x }}: 1`.
-    starts_line = not prefix.strip()
-    return starts_line and not (span.is_key and has_data)
+    return _starts_line(span, prefix) and not (span.is_key and has_data)
+
+
+def _starts_line(span: Span, prefix: str) -> bool:
+    return not span.in_flow and not prefix.strip()
 
 
 def _parse_in_position(text: str, span: Span, prefix: str) -> list[yaml.Event]:
@@ -281,7 +245,7 @@ def _parse_scalar(text: str) -> str | None:
 def _value_events(text: str) -> list[yaml.Event]:
     """Return the first parser events for VALUE in `key: VALUE`, `- VALUE` or `[VALUE]`, or [] for invalid YAML."""
     try:
-        # A few events suffice to distinguish a single scalar from a structure.
+        # A single scalar has at most 8 events. The list for a structure may be cut off, but still has several left.
         events = list(islice(yaml.parse(text, Loader=yaml.CBaseLoader), 12))
     except (yaml.YAMLError, UnicodeError):
         return []

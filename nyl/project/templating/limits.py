@@ -6,7 +6,7 @@ Jinja's own sandbox only blocks access to Python. `LimitedEnvironment` adds thre
 * Memory: the total size of the computed values.
 * The size of one value, which `size_estimates` checks before an operation such as `'x' * 10**9` runs.
 
-Parse a template, pass the tree to `limited`, compile it, and render it with `run`.
+Parse a template, pass the tree to `limited`, and compile it. Reset `steps` and `allocated`, and render it with `run`.
 """
 
 import sys
@@ -196,10 +196,10 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         if isinstance(values, range) and len(values) > self._step_limit:
             raise TemplateLimitExceeded(f"a loop over {len(values):,} items exceeds the limit of {self._step_limit:,}")
         if not hasattr(values, "__iter__"):
-            return values
+            return values  # the loop then raises its usual error
         if isinstance(values, Iterator):
             return map(self._count_item, values)
-        return _CountingList(list(values), self._add_steps)
+        return _CountingList(list(values), self._add_steps)  # unlike `map`, it keeps a length for `loop.length`
 
     def _count_item(self, value: Any) -> Any:
         self._add_steps()

@@ -43,7 +43,7 @@ def check_growth(function: str, subject: Any, arguments: Iterable[Any]) -> None:
     """Raise TemplateLimitExceeded if a string operation's result would be too large.
 
     `function` is `%` or the name of a string method or filter. Pass `%` for the `format` filter, because it fills
-    fields such as `%s`. The name `format` means `str.format`.
+    fields such as `%s`. `format` means `str.format`. For `join`, `subject` is the separator, even for the filter.
     """
     if function in _SIZED_BY_ARGUMENT:
         _check_arguments(arguments)

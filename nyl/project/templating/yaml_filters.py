@@ -12,13 +12,13 @@ from nyl.core.yaml.writer import write
 
 
 class YamlText(str):
-    """The result of `to_yaml`, with the data that it represents."""
+    """The result of `to_yaml`. The renderer recognizes this type, and indents the text or writes `value` inline."""
 
     value: Any
 
 
 class NativeText(YamlText):
-    """The result of `native`, which replaces a whole quoted string: `a: '{{ [1, 2] | native }}'` gives `a: [1, 2]`."""
+    """The result of `native`. The renderer drops the quotes around it: `'{{ [1, 2] | native }}'` gives `[1, 2]`."""
 
 
 def plain_data(value: Any) -> Any:

@@ -2,12 +2,10 @@
 
     held    dev    database    Held by ci since 2026-05-01    lift the hold with `nyl resume -e dev --unit database`
 
-`attention_items` collects the items from each environment's `section` of the report, and `without_excess` limits them.
+`attention_items` collects the items from each environment's `section` of the report.
 
 The page may be published, and a diagnostic can quote tool output, source lines and resolved values. An item therefore
 shows the documented meaning and remedy of the diagnostic's code, unless that code is listed as safe.
-
-A section's `continuation` is the `nyl reconcile` to suggest, with options such as --source that keep a rollback.
 """
 
 import json
@@ -99,7 +97,7 @@ def attention_items(report: Report, sections: Iterable[EnvironmentReport]) -> li
     return sorted(dict.fromkeys(items), key=lambda item: _URGENCY[item.tone])
 
 
-def without_excess(items: Iterable[Item]) -> Iterator[Item]:
+def limited_per_label(items: Iterable[Item]) -> Iterator[Item]:
     """Limit the number of items with the same label in one environment, and count the rest."""
     groups = defaultdict[tuple[Tone, str, str], list[Item]](list)
     for item in items:
@@ -119,7 +117,7 @@ def unit_note(unit: UnitReport) -> str:
 
 
 def _with_caution(item: Item, section: EnvironmentReport) -> Item:
-    """If the fix is a plain `nyl reconcile`, prepend the section's `caution` that this undoes a rollback or hotfix."""
+    """A plain `nyl reconcile` would undo a rollback or hotfix. If the fix suggests one, prepend that warning."""
     if section.caution and lacks_caution(item.fix, section.environment):
         return replace(item, fix=Sentence(section.caution, "; ", item.fix))
     return item
@@ -228,7 +226,7 @@ def _promotion_items(section: EnvironmentReport) -> Iterator[Item]:
         for warning in promotion.warnings:
             fix = Sentence("review ", command("get promotions"), " before you deploy")
             yield Item(Tone.WARN, "warning", name, "", warning, fix)
-        # With a `problem`, a reconcile has tried the promotion, and its failed or waiting units have their own items.
+        # Skip a promotion that a reconcile has tried without success. Its failed or waiting units have separate items.
         if promotion.record and not (promotion.record.applied or promotion.record.problem):
             message = f"Promotion {promotion.record.sequence} from {promotion.source_environment} is not applied"
             fix = Sentence("run ", section.continuation or command("reconcile", name))
@@ -242,12 +240,13 @@ def _promotion_items(section: EnvironmentReport) -> Iterator[Item]:
 def _remaining_work_items(section: EnvironmentReport) -> Iterator[Item]:
     """Yield one item per state for the waiting units that have no item yet, such as `1 unit to run: web`."""
     name = section.environment
+    # After a rollback, `continuation` is a `nyl reconcile` with options such as --source, so that it does not undo it.
     run = section.continuation or command("reconcile", name)
     reconcile = Sentence("review ", command("plan", name), ", then run ", run)
     covered = _units_needing_no_item(section)
     without_teardown = {entry.unit for entry in section.leaving if entry.effect is not LeavingEffect.TEARDOWN}
     by_verdict = defaultdict[UnitState, list[str]](list)
-    unchecked: list[str] = []  # deployed with their present inputs, but a reconcile would still run them
+    unchecked: list[str] = []  # units whose receipt shows no change, but that are not confirmed as current
     kept: list[str] = []  # removed units whose resources remain
     for unit in section.units:
         if unit.unit in covered:

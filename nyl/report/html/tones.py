@@ -10,7 +10,7 @@ from nyl.core.exits import Exit
 
 
 class Tone(StrEnum):
-    """The CSS class that gives a status its colour and symbol, most urgent first."""
+    """The CSS class that gives a status its colour and symbol. The list "Needs attention" uses this order."""
 
     BAD = "bad"
     WARN = "warn"
@@ -35,7 +35,7 @@ _STATUSES = {
         "warning",
     ),
     Tone.WAIT: ("running", "tearing-down", "blocked", "outdated", "not deployed", "unchecked", "ready", "pending"),
-    Tone.IDLE: ("waiting",),
+    Tone.IDLE: ("waiting",),  # neutral, because the unit only waits for something else, but not yet OK
     Tone.OK: ("current", "executed", "imported", "recovered", "clean", "pass", "healthy"),
 }
 """The statuses of each tone. They are listed from most to least urgent, and `rank_of` sorts in this order."""

@@ -8,10 +8,6 @@ A *tree* is the directory of manifests that nyl renders for one DeploymentTarget
 
 An alert about the files that were edited outside nyl follows, and then collapsed lists of the files and their diffs.
 The facts come from `report.details`, a mapping with the fields of the command's JSON report.
-
-Each piece is a `Block`, and the caller fits them into a size limit in the order of their `Rank`. A block that is too
-long is replaced with its `excerpt`, or omitted. The report then says what it lacks: `tells=Part.FILES, times=3` reads
-"the names of 3 files". A count of 0 is not mentioned. For an excerpt, `shortened_as` has the words instead.
 """
 
 import shlex
@@ -104,7 +100,7 @@ def _files_block(kind: str, paths: Sequence[str]) -> Block | None:
         times=len(paths),
         at_least=len(items),  # a lower bound on the size, so that a list that cannot fit is not rendered
         excerpt=partial(largest_fitting, render_shortened),
-        shortened_as=Part.SHORTENED_FILES,
+        if_excerpted=Part.SHORTENED_FILES,
     )
 
 
@@ -128,10 +124,9 @@ def _diffs_block(report: Report) -> Block | None:
         times=len(report.redacted_diffs),
         at_least=COLLAPSED_OVERHEAD + len(plan.text()),
         excerpt=partial(largest_fitting, render),
-        # An excerpt keeps the lines that change container images. `essentials` reserves space for them.
-        shortens_well=True,
-        essentials=plan.images_length,
-        shortened_as=Part.SHORTENED_DIFFS,
+        # An excerpt keeps the lines that change container images. `key_content_size` reserves space for them.
+        key_content_size=plan.images_length,
+        if_excerpted=Part.SHORTENED_DIFFS,
     )
 
 
