@@ -157,7 +157,7 @@ def _find_undeclared(states: States, name: str, unknown_name: NylError) -> State
         return None
     # Read state.yaml, the *record*, from a state branch. It specifies the state's refs, or where the state has moved.
     state_commits = [commit for ref in store.refs.state if (commit := fetched.at(ref))]
-    records = (access.documents.record(commit) for commit in state_commits)
+    records = (access.documents.state_record(commit) for commit in state_commits)
     record = next((each for each in records if each), None)
     if record is None:
         return store  # Some ref exists, such as a lease, and there is no record of another location.

@@ -88,7 +88,7 @@ def _revisions(access: StateAccess, tip: str, side: FileRole) -> Iterator[Revisi
         if entry is None:
             return
         paths = StatePaths(location.get("path", ""))
-        blob = access.documents.find(entry.commit, paths.state)
+        blob = access.documents.object_id(entry.commit, paths.state)
         if blob is None:
             return  # The state did not exist yet in this commit.
         yield Revision(entry.commit, position, paths, _evaluated_at(entry), entry.record.trailers)
@@ -120,7 +120,7 @@ def _moved_from(access: StateAccess, entry: TransitionCommit, state_file: Stored
         return None
     if parse_transition(access.message(entry.commit)).units:
         return None  # Only the listed units were moved.
-    record = access.documents.one(codec.STATE_RECORD, state_file)
+    record = access.documents.read_document(codec.STATE_RECORD, state_file)
     # Environments may share a ref, so the move may be that of another one.
     if not record.events or trailers[ENVIRONMENT] not in environment_names(record):
         return None
@@ -149,7 +149,7 @@ class RevisionReader:
         """Return a document; None if its file does not exist or lacks the text `containing`."""
         origin = Origin(revision.commit, path)
         if origin not in self._blob_by_file:
-            self._blob_by_file[origin] = self.access.documents.find(revision.commit, path)
+            self._blob_by_file[origin] = self.access.documents.object_id(revision.commit, path)
         blob = self._blob_by_file[origin]
         return self.read_many(kind, {path: StoredFile(origin, blob)}, containing).get(path) if blob else None
 
@@ -165,7 +165,7 @@ class RevisionReader:
             files = {name: file for name, file in files.items() if self._blob_contains[file.blob, containing]}
         for file in files.values():
             if file.blob not in self._parsed_by_blob:
-                self._parsed_by_blob[file.blob] = documents.one(kind, file)
+                self._parsed_by_blob[file.blob] = documents.read_document(kind, file)
         return {name: self._parsed_by_blob[file.blob] for name, file in files.items()}
 
     def files(self, revision: Revision, units: Iterable[str]) -> Mapping[FileRole, Mapping[str, StoredFile]]:

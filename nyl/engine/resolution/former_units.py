@@ -32,6 +32,7 @@ from nyl.project.units import is_forward_only
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import FormerUnit
 from nyl.state.model.renaming import Renaming
+from nyl.state.storage.snapshot_reader import read_at_commits
 from nyl.state.store import StateStore
 
 
@@ -202,7 +203,7 @@ def _restore(ledger: Ledger, store: StateStore, name: str, former: FormerUnit) -
     observed_commit = str(former.observed_commit)
     name_at_release = former.unit.name
     store.access.fetch_earlier((desired_commit, observed_commit))
-    state = store.access.snapshot_at(desired_commit, observed_commit, f"at commit {desired_commit}")
+    state = read_at_commits(store.access, desired_commit, observed_commit, f"at commit {desired_commit}")
     receipt = state.observed[name_at_release].receipt
     assert receipt is not None
     artifacts = {artifact: ledger.stored_artifact(state, name_at_release, artifact) for artifact in receipt.artifacts}

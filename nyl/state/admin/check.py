@@ -40,6 +40,7 @@ from nyl.state.storage.codec import (
     parse,
 )
 from nyl.state.storage.coordination import RefTips
+from nyl.state.storage.snapshot_reader import checked_state_commits
 
 _CODECS: Mapping[FileRole, Codec[Any]] = {
     FileRole.STATE: codec.STATE_RECORD,
@@ -90,15 +91,15 @@ def check(access: StateAccess) -> CheckResult:
 def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
     """Fetch the refs with the state's history. Return the fetch, and the desired and observed commits.
 
-    `state_commits` fails if the two state refs disagree. A fetch can see half of a push, so retry once.
+    `checked_state_commits` fails if the two state refs disagree. A fetch can see half of a push, so retry once.
     """
     fetched = access.fetch_tips()
     access.fetch_history(*fetched.state)
     try:
-        return fetched, access.state_commits(fetched, limit=None)
+        return fetched, checked_state_commits(access, fetched, limit=None)
     except NylError:
         fetched = access.fetch_tips()
-        return fetched, access.state_commits(fetched, limit=None)
+        return fetched, checked_state_commits(access, fetched, limit=None)
 
 
 def _check_files(access: StateAccess, commit: str, roles: frozenset[FileRole]) -> Iterator[_CheckedFile | NylError]:

@@ -118,7 +118,7 @@ def _replaceable_files(target: StateAccess, fetched: RefTips, tip: str, new_file
     That is allowed if the state was deleted or moved away, is empty, or is the copy from an interrupted attempt. Raises
     NYL-STATE-EXISTS for any other state, and for refs that never had this state and cannot take a new one.
     """
-    record = target.documents.record(tip)
+    record = target.documents.state_record(tip)
     paths = target.paths
     tree = {path: entry.oid for path, entry in target.documents.tree(tip).items() if paths.owns(path)}
     if record is None:  # There is no state.yaml.
@@ -202,7 +202,7 @@ def _is_already_copied(target: StateAccess, fetched: RefTips, snapshot: StateSna
     """Return whether an earlier attempt has pushed the copy: the target has a state that descends from `snapshot`."""
     for half in _halves(target, snapshot):
         tip = fetched.at(half.ref)
-        if tip is None or target.documents.find(tip, target.paths.state) is None:
+        if tip is None or target.documents.object_id(tip, target.paths.state) is None:
             return False
         if target.repository.resolve(half.commit) is None or not target.seen.contains(tip, ancestor=half.commit):
             return False

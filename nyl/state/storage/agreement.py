@@ -178,7 +178,7 @@ class BranchComparison(Struct, frozen=True):
     def _may_change_state(self, commit: _Commit) -> bool:
         """Rule out an environment of the same name that another project stores in a different directory."""
         path = self.paths.path
-        find = self.documents.find
+        find = self.documents.object_id
         return not path or commit.parent is None or find(commit.oid, path) != find(commit.parent, path)
 
     def _walk(self, tip: str) -> Iterator[_Commit]:

@@ -74,15 +74,15 @@ def history_replaced(refs: StateRefs, remote: RefStore, seen: Mapping[str, str])
 
 
 def branches_deleted(
-    refs: StateRefs, remote: RefStore, fetched: Mapping[str, str], known: Mapping[str, str]
+    refs: StateRefs, remote: RefStore, fetched: Mapping[str, str], seen: Mapping[str, str]
 ) -> NylError:
-    """Return the error for a state whose refs were deleted. `known` has any commits that can restore them, by ref."""
+    """Return the error for a state whose refs were deleted. `seen` has any commits that can restore them, by ref."""
     environment = refs.environment
     absent = [ref for ref in refs.state if ref not in fetched]
-    last_seen = " and ".join(f"{ref} at {commit}" for ref, commit in known.items())
+    last_seen = " and ".join(f"{ref} at {commit}" for ref, commit in seen.items())
     present = [ref for ref in refs.state if ref in fetched]
-    proof_of_state = f"this clone last saw {last_seen}" if known else f"{present[0]} still exists"
-    restore = f"restore it with {restore_commands(remote, known, fetched)}" if known else _restore_elsewhere(refs)
+    proof_of_state = f"this clone last saw {last_seen}" if seen else f"{present[0]} still exists"
+    restore = f"restore it with {restore_commands(remote, seen, fetched)}" if seen else _restore_elsewhere(refs)
     remove = "".join(f"delete {ref} and " for ref in present)
     return NylError(
         Code.STATE_DIVERGED,
@@ -98,15 +98,15 @@ def branches_deleted(
 
 
 def branches_disagree(
-    refs: StateRefs, remote: RefStore, disagreement: Disagreement, fetched: Mapping[str, str], known: str | None
+    refs: StateRefs, remote: RefStore, disagreement: Disagreement, fetched: Mapping[str, str], lost_tip: str | None
 ) -> NylError:
-    """Return the error for a state ref that is behind the other. `known` is a local commit that restores it."""
-    if known:
-        fix = f"restore it with {restore_commands(remote, {disagreement.behind: known}, fetched)}"
+    """Return the error for a state ref that is behind the other. `lost_tip` is a local commit that restores it."""
+    if lost_tip:
+        fix = f"restore it with {restore_commands(remote, {disagreement.behind: lost_tip}, fetched)}"
     else:
         fix = _restore_elsewhere(refs)
     # Without the lost commits, the branches agree again if the other one is reset to its `matching` commit.
-    if disagreement.matching and not known:
+    if disagreement.matching and not lost_tip:
         fix = Sentence(
             fix,
             "; if no copy exists, discard the later commits on the other branch too with ",
@@ -123,7 +123,7 @@ def branches_disagree(
 
 
 def started_over(refs: StateRefs, run: str) -> Diagnostic:
-    """Return the warning for a new state whose predecessor left only the refs of an interrupted run."""
+    """Return the warning of `nyl state init` if the branches were deleted, but the ref of an earlier `run` remains."""
     return Diagnostic(
         Code.STATE_DIVERGED,
         f"{refs.environment} had an earlier state: its run {run} left results, but its branches no longer exist. Units "

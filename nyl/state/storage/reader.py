@@ -1,23 +1,9 @@
 """Read and validate an environment's documents from Git, without parsing unchanged YAML again.
 
 Suppose that a run has recorded a new result for `db`. `DocumentReader.state` compares each file's blob ID with the last
-state that it read, and parses only the files of `db`. If this clone made the change, `learn` has already cached the new
-documents, and they are not parsed either.
+state that it read, which it keeps in memory and on disk. It then parses only the files of `db`.
 
-There are two caches:
-
-* The environment's last state, as a whole. It is kept in memory, and on disk by `StateCache`.
-* Parsed YAML by blob ID, on disk, for separate files. `one` reads one file, such as a lease, and `units` reads a run
-  ref's file for each unit.
-
-A state has two *sides*, its desired and its observed commit. A file's path determines its `FileRole`. The documents of
-one role form a `Section`, which is read in one batch and has these keys:
-
-    DESIRED, OBSERVED, ATTESTATIONS   the unit, as in `db`, or '' for the environment's own attestations
-    PROMOTION                         the PromotionPath
-    OBSERVATION                       the observation's type and its unit, joined by `OBSERVATION_SEPARATOR`
-    ENVIRONMENT                       `_ENVIRONMENT_KEY`
-    STATE                             the side, as `FileRole.DESIRED` or `FileRole.OBSERVED`; each has a state.yaml
+A file that is read separately, such as a lease or a checkpoint, has its parsed YAML cached on disk by blob ID.
 """
 
 from collections.abc import Iterable, Mapping
@@ -32,7 +18,6 @@ from nyl.core.structs import replace
 from nyl.core.system import collector_paused
 from nyl.git.objects import ObjectReader
 from nyl.git.trees import TreeEntry
-from nyl.state.model import documents as model
 from nyl.state.model.attestations import Attestations
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
@@ -51,6 +36,7 @@ from nyl.state.model.snapshot import Transition
 from nyl.state.storage import codec
 from nyl.state.storage.cached_state import CachedState, Section, StateCache, TreeIds
 from nyl.state.storage.codec import Codec, Origin, check_environment, check_unit, corrupt
+from nyl.state.storage.stored_secrets import SecretCollector
 
 _T = TypeVar("_T")
 
@@ -58,11 +44,9 @@ _ENVIRONMENT_KEY = ""
 """The key of environment.yaml, which has neither a unit nor a name."""
 OBSERVATION_SEPARATOR = "\0"
 """Separates an observation's type from its unit. It cannot occur in a name."""
-ROLES_OF = {
-    FileRole.DESIRED: DESIRED_ROLES,
-    FileRole.OBSERVED: OBSERVED_ROLES - {FileRole.ARTIFACT},
-}
-"""The roles of the files to read from each side. Artifacts are left out, because `artifact` reads them on demand."""
+_DESIRED_BRANCH, _OBSERVED_BRANCH = FileRole.DESIRED.value, FileRole.OBSERVED.value
+ROLES_OF = {_DESIRED_BRANCH: DESIRED_ROLES, _OBSERVED_BRANCH: OBSERVED_ROLES - {FileRole.ARTIFACT}}
+"""The roles of the files to read from each branch. Artifacts are left out, because they are read on demand."""
 
 
 class StoredFile(Struct, frozen=True):
@@ -75,7 +59,7 @@ class StoredFile(Struct, frozen=True):
 Tree = Mapping[str, TreeEntry]
 """One commit's files by path."""
 Files = Mapping[FileRole, Mapping[str, StoredFile]]
-"""A state's files by role and key."""
+"""A state's files by role and `_section_key`. The documents of one role are cached together as a `Section`."""
 
 
 class StateDocuments(Struct, frozen=True):
@@ -86,58 +70,13 @@ class StateDocuments(Struct, frozen=True):
     desired: Mapping[str, DesiredUnit]
     observed: Mapping[str, ObservedUnit]
     observations: Mapping[str, Mapping[ObservationType, Observation]]
+    """Each unit's latest results of `nyl verify`, such as drift."""
     attestations: Mapping[str, Attestations] = {}
     promotions: Mapping[str, PromotionRecord] = {}
 
 
-class _SecretCollector(Struct, frozen=True):
-    """Collects in `found` the values of the GitHub secrets that are stored in documents, as in a unit's output.
-
-    A document's `secret_ranges` say which characters of its values are a secret. A job that has not been given that
-    secret can therefore cut it out of the value, and mask it in its logs.
-    """
-
-    found: set[str]
-    _artifact_ranges: dict[str, tuple[tuple[int, int], ...]] = {}
-    """The positions from each receipt, by artifact digest. The artifact itself is read later, on demand."""
-
-    def collect(self, document: object) -> None:
-        match document:
-            case DesiredUnit():
-                self._add(document.resolved_spec, document.secret_ranges)
-                self.collect(document.attempts)
-            case model.Attempts():
-                for earlier in (document.succeeded, *document.versions):
-                    self.collect(earlier)
-            case ObservedUnit(receipt=model.Receipt() as receipt):
-                self._add(receipt.outputs, receipt.secret_ranges)
-                for name in receipt.artifact_secret_ranges.keys() & receipt.artifacts.keys():
-                    self._artifact_ranges[receipt.artifacts[name]] = receipt.artifact_secret_ranges[name]
-            case Checkpoint():
-                self.collect(document.observed)
-            case PromotionRecord():
-                self._add(document.plain_values, document.secret_ranges)
-
-    def collect_artifact(self, checksum: str, artifact: Data) -> None:
-        if ranges := self._artifact_ranges.get(checksum):
-            self._add({checksum: artifact}, {checksum: ranges})
-
-    def _add(self, values: Data, ranges: model.SecretRanges) -> None:
-        if ranges:
-            from nyl.core.masking import located_secrets
-
-            self.found.update([*located_secrets(values, ranges)])
-
-
 class DocumentReader:
     """Reads the documents of one environment, and adds the GitHub secrets in them to the set `secrets`.
-
-    Its methods read these things:
-
-        the state          `state`, `artifact` and `changed_since`; `learn` after writing a transition
-        a run ref          `one`, `units` and `checkpoint_artifacts`
-        state.yaml         `record`, `is_live` and `holds_state`
-        Git objects        `find`, `tree` and `contents`
 
     Raises NYL-STATE-CORRUPT and NYL-STATE-VERSION, with the file and commit.
     """
@@ -146,22 +85,18 @@ class DocumentReader:
         self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths, secrets: set[str] | None = None
     ) -> None:
         self._objects = objects
-        self._secret_collector = _SecretCollector(set() if secrets is None else secrets)
+        self._secret_collector = SecretCollector(set() if secrets is None else secrets)
         self._parsed_yaml_cache = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])
         self._environment = environment
         self._paths = paths
         self._state_cache = StateCache(cache, environment)
         self._last_state: CachedState | None = None
         self._read_from_run_refs: dict[int, object] = {}
-        """The documents that `units` has read, by `id()`.
-
-        Importing a dead run writes these same objects to the state. They were decoded from Git already, so
-        `_with_written` need not encode and decode them again.
-        """
+        """The documents that `read_by_unit` has decoded, by `id()`. Caching them needs no second decoding."""
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
         """Read all state documents. `record` is None unless both commits have state.yaml."""
-        tree_ids = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
+        tree_ids = self.object_id(desired_commit, self._paths.path), self.object_id(observed_commit, self._paths.path)
         with collector_paused():  # Python's garbage collector would scan the many new objects repeatedly
             cached = self._recall_last_state()
             if cached.trees != tree_ids:
@@ -169,10 +104,10 @@ class DocumentReader:
         for section in (cached.desired, cached.observed, cached.promotions):
             for document in section.documents.values():
                 self._secret_collector.collect(document)
-        records_by_side = cached.states.documents
-        is_on_both_sides = records_by_side.keys() == ROLES_OF.keys()
+        records_by_branch = cached.states.documents
+        is_on_both_branches = records_by_branch.keys() == ROLES_OF.keys()
         return StateDocuments(
-            record=records_by_side[FileRole.DESIRED] if is_on_both_sides else None,
+            record=records_by_branch[_DESIRED_BRANCH] if is_on_both_branches else None,
             environment_record=cached.environments.documents.get(_ENVIRONMENT_KEY),
             desired=cached.desired.documents,
             observed=cached.observed.documents,
@@ -181,9 +116,9 @@ class DocumentReader:
             promotions=cached.promotions.documents,
         )
 
-    def learn(self, desired_commit: str, observed_commit: str, transition: Transition) -> None:
+    def cache_transition(self, desired_commit: str, observed_commit: str, transition: Transition) -> None:
         """Cache the documents that a transition wrote, so that the next read does not parse them."""
-        tree_ids = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
+        tree_ids = self.object_id(desired_commit, self._paths.path), self.object_id(observed_commit, self._paths.path)
         with collector_paused():
             files = self._state_files(desired_commit, observed_commit)
             before = self._recall_last_state()
@@ -219,7 +154,7 @@ class DocumentReader:
         as_read: dict[str, _T] = {}
         for key, document in written.items():
             if id(document) in self._read_from_run_refs:
-                as_read[key] = document
+                as_read[key] = document  # An import writes the very object that it read from a dead run's ref.
             else:
                 # Encode and decode the document, so that it equals what another process would read from Git.
                 as_read[key] = codec.round_tripped(kind, document, files[key].origin)
@@ -257,13 +192,10 @@ class DocumentReader:
     ) -> Data:
         """Read an artifact and verify its digest. Pass `paths` for a commit from before the state was moved."""
         path = (paths or self._paths).artifact(unit, name)
-        return self._read_artifact(Origin(observed_commit, path), self.find(observed_commit, path), expected)
+        return self._read_artifact(Origin(observed_commit, path), self.object_id(observed_commit, path), expected)
 
     def changed_since(self, before: str, observed_commit: str) -> frozenset[str]:
-        """Return the units whose observed documents differ between two commits.
-
-        Returns all units if `before` no longer exists, as after a history rewrite.
-        """
+        """Return the units whose observed documents differ, or all units if a history rewrite removed `before`."""
         if before == observed_commit:
             return frozenset()
         old = self._observed_blobs(before) if self._objects.resolve(before) else {}
@@ -274,10 +206,14 @@ class DocumentReader:
         found = ((self._paths.parse(path), entry.oid) for path, entry in self.tree(commit).items())
         return {parsed.unit: blob for parsed, blob in found if parsed and parsed.role is FileRole.OBSERVED}
 
-    def record(self, commit: str) -> StateRecord | None:
+    def state_record(self, commit: str) -> StateRecord | None:
         """Read a commit's state.yaml, if it has one."""
-        blob = self.find(commit, self._paths.state)
-        return self.one(codec.STATE_RECORD, StoredFile(Origin(commit, self._paths.state), blob)) if blob else None
+        blob = self.object_id(commit, self._paths.state)
+        return (
+            self.read_document(codec.STATE_RECORD, StoredFile(Origin(commit, self._paths.state), blob))
+            if blob
+            else None
+        )
 
     def is_live(self, commit: str) -> bool:
         """Check whether a commit contains the environment's state, and that state has not moved elsewhere.
@@ -285,7 +221,7 @@ class DocumentReader:
         A state.yaml that cannot be read counts as such a state.
         """
         try:
-            record = self.record(commit)
+            record = self.state_record(commit)
         except NylError:
             return True
         return record is not None and record.moved is None and record.environment == self._environment
@@ -294,11 +230,11 @@ class DocumentReader:
         """Read blobs by id."""
         return self._objects.read_many(blobs)
 
-    def holds_state(self, commit: str) -> bool:
+    def contains_any_state(self, commit: str) -> bool:
         """Check whether a commit contains any environment's state, in any directory."""
         return any(path == "state.yaml" or path.endswith("/state.yaml") for path in self._objects.tree(commit))
 
-    def find(self, commit: str, path: str) -> str | None:
+    def object_id(self, commit: str, path: str) -> str | None:
         """Return a path's object id without listing the tree; None if the path does not exist."""
         return self._objects.resolve(f"{commit}:{path}", peel="")
 
@@ -320,11 +256,11 @@ class DocumentReader:
             for name, expected in digests.items()
         }
 
-    def one(self, wanted: Codec[_T], file: StoredFile) -> _T:
+    def read_document(self, wanted: Codec[_T], file: StoredFile) -> _T:
         """Read one document of the kind `wanted`."""
         return self._decode(wanted, self._parse_with_cache([file]), file)
 
-    def units(self, wanted: Codec[_T], files: Mapping[str, StoredFile]) -> dict[str, _T]:
+    def read_by_unit(self, wanted: Codec[_T], files: Mapping[str, StoredFile]) -> dict[str, _T]:
         """Read a run ref's start records or checkpoints by unit, and check their unit and environment."""
         documents = self._decode_section(wanted, self._parse_with_cache(files.values()), files)
         for decoded in documents.values():
@@ -346,14 +282,14 @@ class DocumentReader:
 
     def _state_files(self, desired_commit: str, observed_commit: str) -> Files:
         listings = {commit: self.tree(commit) for commit in dict.fromkeys((desired_commit, observed_commit))}
-        desired = listings[desired_commit]
-        observed = listings[observed_commit]
-        return state_files(self._paths, (desired_commit, desired), (observed_commit, observed))
+        desired = (desired_commit, listings[desired_commit])
+        observed = (observed_commit, listings[observed_commit])
+        return state_files(self._paths, desired, observed)
 
     def tree(self, commit: str, paths: StatePaths | None = None) -> Mapping[str, TreeEntry]:
         """Return a commit's files under the state directory or that of `paths`, by path from the root."""
         directory = (paths or self._paths).path
-        if directory and self.find(commit, directory) is None:
+        if directory and self.object_id(commit, directory) is None:
             return {}
         return self._objects.tree(commit, directory)
 
@@ -362,7 +298,7 @@ class DocumentReader:
     ) -> dict[str, _T]:
         documents = {}
         for key, file in files.items():
-            _observation_type, _, unit = key.rpartition(OBSERVATION_SEPARATOR)  # other keys remain whole
+            unit = key.rpartition(OBSERVATION_SEPARATOR)[2]  # An observation's key starts with its type.
             self._check_unit_and_environment(parsed_by_blob[file.blob], unit, file.origin)
             documents[key] = self._decode(kind, parsed_by_blob, file)
         return documents
@@ -413,18 +349,18 @@ def observations_by_key(transition: Transition) -> dict[str, Observation | None]
 def state_files(paths: StatePaths, desired: tuple[str, Tree], observed: tuple[str, Tree]) -> Files:
     """Group the state's files by role. `desired` and `observed` are each a commit and its tree."""
     files: dict[FileRole, dict[str, StoredFile]] = {role: {} for role in FileRole}
-    for side, (commit, tree) in ((FileRole.DESIRED, desired), (FileRole.OBSERVED, observed)):
+    for branch, (commit, tree) in ((_DESIRED_BRANCH, desired), (_OBSERVED_BRANCH, observed)):
         for path, entry in tree.items():
             file = paths.parse(path)
-            if file and file.role in ROLES_OF[side]:
-                files[file.role][_section_key(file, side)] = StoredFile(Origin(commit, path), entry.oid)
+            if file and file.role in ROLES_OF[branch]:
+                files[file.role][_section_key(file, branch)] = StoredFile(Origin(commit, path), entry.oid)
     return files
 
 
-def _section_key(file: StateFile, side: FileRole) -> str:
-    """Return a file's key, as listed in the module's docstring."""
-    if file.role is FileRole.OBSERVATION:
+def _section_key(file: StateFile, branch: str) -> str:
+    """Return the key that tells a file from the others of its role. It is a string, because the cache is JSON."""
+    if file.role is FileRole.OBSERVATION:  # `db` has one file for each type, such as drift
         return f"{file.name}{OBSERVATION_SEPARATOR}{file.unit}"
-    if file.role is FileRole.STATE:
-        return side
-    return file.unit or file.name
+    if file.role is FileRole.STATE:  # each branch has a state.yaml
+        return branch
+    return file.unit or file.name  # `db`, a PromotionPath, or '' for the environment's own file

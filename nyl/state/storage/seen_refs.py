@@ -14,12 +14,9 @@ Call `check` after a fetch, and `remember` after a push. If a branch lacks its r
     was reset, and has newer runs                 history_forked      lists the lost runs, and accepts the new history
     was reset, and has no newer runs              diverged            restores the lost commits with a force push
 
-A clone without markers trusts the tips that it fetches, but may still have proof that a deleted branch existed:
-
-    remembered_tips      this environment's markers
-    newest_known_tips    also other environments' markers for the same branch, and the refs that `git fetch` wrote
-
-A preview has no markers, because its branches are deleted with it.
+A new clone has no markers, so it trusts the tips that it fetches. If it finds the branch gone, it may still have
+`origin/BRANCH`, or a marker of another environment on that branch. nyl then offers to restore the branch from such a
+*known* tip, instead of suggesting `nyl state init`.
 """
 
 import hashlib
@@ -68,8 +65,8 @@ class SeenRefs:
         self._objects = objects
         self._refs = refs
         remote_hash = _short_hash(remote.description)
-        protected = () if refs.location.is_disposable else refs.state
-        self._markers = {ref: f"{_MARKERS}/{refs.environment}/{remote_hash}/{_short_hash(ref)}" for ref in protected}
+        marked = () if refs.location.is_disposable else refs.state  # A preview's branches are deleted with it.
+        self._markers = {ref: f"{_MARKERS}/{refs.environment}/{remote_hash}/{_short_hash(ref)}" for ref in marked}
         """The name of each state ref's marker."""
         self._remembered_by_ref: dict[str, str | None] = {}
 
@@ -99,9 +96,8 @@ class SeenRefs:
         """Check whether `ancestor` is in the history of `commit`, deepening a shallow clone if needed."""
         if commit == ancestor:
             return True
-        # Start the search at `commit`. Without `tips`, `is_reachable` would fetch the refs and start there.
-        tips = dict.fromkeys(self._refs.state, commit)
-        return bool(is_reachable(self._repository, self._remote, ancestor, self._refs.state, tips))
+        start_of_search = dict.fromkeys(self._refs.state, commit)  # By default, it would fetch each ref's tip.
+        return bool(is_reachable(self._repository, self._remote, ancestor, self._refs.state, tips=start_of_search))
 
     def remember(self, commits: Mapping[str, str]) -> None:
         """Record state tips that were fetched or pushed."""
@@ -183,6 +179,8 @@ class SeenRefs:
                 runs.add(trailers[RUN_ID])
         return runs
 
+    # Known tips, which also come from `git fetch` and from other environments' markers
+
     def tracked_descendant(self, ref: str, tip: str) -> str | None:
         """Find a commit from which to restore a ref that was reset to `tip`, or return None.
 
@@ -198,16 +196,14 @@ class SeenRefs:
                 return commit
         return None
 
-    # Known tips
-
     def lost_tips(self, fetched: Mapping[str, str]) -> dict[str, str]:
-        """Return the newest known tip of each branch that the remote no longer has, if that tip has the state."""
+        """Return the known tips from which to restore the branches that the remote lacks, if they have the state."""
         absent = [ref for ref in self._refs.state if ref not in fetched]
         known = self.newest_known_tips() if absent else {}
         return {ref: known[ref] for ref in absent if ref in known and self._has_state(known[ref])}
 
     def new_refs(self) -> tuple[str, ...]:
-        """Return the state refs that are new to this clone: they have neither a known tip nor a local ref."""
+        """Return the state refs with neither a known tip nor a local ref. Fetching them needs no history to compare."""
         unmarked = [
             ref for ref in self._refs.state if self._remembered_tip(ref) is None and self._objects.resolve(ref) is None
         ]
@@ -215,7 +211,7 @@ class SeenRefs:
         return tuple(ref for ref in unmarked if ref not in known)
 
     def newest_known_tips(self) -> dict[str, str]:
-        """Return the remembered tips, or their descendants from another marker or `git fetch`. Does not fetch."""
+        """Return the newest tips that this clone knows of without a fetch. None is older than a remembered tip."""
         tips = self.remembered_tips()
         for candidate in (*self._tips_of_other_environments(), self._tracking_tips()):
             if candidate != tips and self._descends_from(candidate, tips):

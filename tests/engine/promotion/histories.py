@@ -60,14 +60,14 @@ class _Objects:
     def tree(self, commit, _paths=None):
         return {path: SimpleNamespace(oid=id(document)) for path, document in self._commits[commit].files.items()}
 
-    def find(self, commit, path):
+    def object_id(self, commit, path):
         document = self._commits[commit].files.get(path)
         return document and id(document)
 
     def contents(self, blobs):
         return {blob: repr(self._blobs[blob]).encode() for blob in blobs}
 
-    def one(self, _codec, file):
+    def read_document(self, _codec, file):
         return self._blobs[file.blob]
 
     def artifact(self, _commit, _unit, _name, digest, _paths):
