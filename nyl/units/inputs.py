@@ -97,6 +97,12 @@ class DiscoveredInputs:
     """If set, the unit is held whenever it would run."""
 
 
+def checkout_only(files: frozenset[str], tree: SourceTree) -> DiscoveredInputs:
+    """Return inputs that are checked out, but left out of the execution key."""
+    # A submodule is checked out only if it is `required`.
+    return DiscoveredInputs(required=files.intersection(tree.entries.submodules), possible=files, unused=files)
+
+
 @dataclass(frozen=True)
 class InputFiles:
     """The files in one source that are part of the execution key."""

@@ -4,7 +4,7 @@
     files: [deploy.sh]
 
 An edit of `sql/schema.sql` would not run this unit again, so `check_declared_files` warns about it. With
-`checkout: files`, it adds that file to the unit's checkout. `source` is the commit, with the files of `spec.files`.
+`checkout: files`, it adds that file to the unit's checkout.
 """
 
 import posixpath
@@ -18,50 +18,52 @@ from nyl.core.text import enumerated
 from nyl.units.commands.named_files import named_directory, tracked_file
 from nyl.units.commands.script_text import command_paths
 from nyl.units.commands.steps import arguments, is_partial, teardown_step
-from nyl.units.inputs import DeclaredSource, DiscoveredInputs, literal_glob
+from nyl.units.inputs import DeclaredSource, DiscoveredInputs, checkout_only, literal_glob
 from nyl.units.source_tree import submodule_of
 
 
 def check_declared_files(spec: Mapping[str, Any], source: DeclaredSource, _project: DeclaredSource) -> DiscoveredInputs:
-    """Return warnings about `spec.files`, and the extra files for `checkout: files`. Raises NYL-SOURCE-INPUT."""
+    """Return warnings about `spec.files`, and the extra files for `checkout: files`. Raises NYL-SOURCE-INPUT.
+
+    `source` has the commit's `tree`, the `files` that `spec.files` selects, and those that its `!` globs `excluded`.
+    A Command has no source other than its project, so `_project` is not needed.
+    """
     working_dir = _working_directory(spec.get("workingDir", "."), source)
-    declared = source.files
-    warnings = [*_symlink_warnings(source, declared), *_command_warnings(spec, source, working_dir)]
+    warnings = [*_symlink_warnings(source, source.files), *_command_warnings(spec, source, working_dir)]
     program = arguments(spec["command"])[0]
     looks_unsplit = " " in program and not program.startswith("/")
     if looks_unsplit and not tracked_file(source.tree, posixpath.join(working_dir, program)):
         message = f"`spec.command` runs a program named {program!r}, because a list is not split at spaces."
         fix = "write each argument as its own list item, or write the command as a string instead of a list"
         warnings.append(Diagnostic(Code.RESOURCE_INVALID, message, fix, Severity.WARNING))
-    added = _files_to_check_out(spec, source, working_dir) - declared if is_partial(spec) else frozenset()
-    submodules = added.intersection(source.tree.entries.submodules)
-    # nyl checks out `possible` files, but a submodule only if it is `required`. Both would normally enter the execution
-    # key. `unused` keeps them out of it, so that only `spec.files` decides when the unit runs.
-    return DiscoveredInputs(required=submodules, possible=added, warnings=tuple(warnings), unused=added)
+    if not is_partial(spec):  # The whole commit is checked out.
+        return DiscoveredInputs(warnings=tuple(warnings))
+    extra_files = _files_to_check_out(spec, source, working_dir) - source.files
+    return replace(checkout_only(extra_files, source.tree), warnings=tuple(warnings))
 
 
 def _command_warnings(spec: Mapping[str, Any], source: DeclaredSource, working_dir: str) -> Iterator[Diagnostic]:
-    """Warn about the files and directories in `spec.command` whose changes would not run the unit.
-
-    A committed file, or a directory written with a slash, counts as used. A word such as `web` in `docker restart
-    web` may only happen to name a directory, so it causes a warning only if the unit has no `spec.files` at all.
-    """
-    argv = arguments(spec["command"])
-    used = (tracked_file(source.tree, path) for path in command_paths(argv, working_dir))
-    unlisted = {file for file in used if file} - source.files - source.excluded
-    # Skip the directories if the unit declares `files: []`, or has a fingerprint, which may cover a directory.
-    reads_no_files = "files" in spec and not spec["files"]
-    skips_directories = reads_no_files or "fingerprint" in spec
-    words = frozenset[str]() if skips_directories else command_paths(argv, "")  # as written in the command
-    words_with_slash = (word for word in words if "/" in word)
-    unlisted |= _unlisted_directories(words_with_slash, source, working_dir) - {source.directory}  # except the project
-    if unlisted:
-        yield _unlisted_warning(source, "The command uses", sorted(unlisted))
+    """Warn about the files and directories in `spec.command` whose changes would not run the unit."""
+    named_files = (tracked_file(source.tree, path) for path in command_paths(arguments(spec["command"]), working_dir))
+    files = {file for file in named_files if file} - source.files - source.excluded
+    words = _words_that_may_be_directories(spec)
+    directories = _unlisted_directories((word for word in words if "/" in word), source, working_dir)  # as in `./chart`
+    directories.discard(source.directory)  # the project itself
+    if files or directories:
+        yield _unlisted_warning(source, "The command uses", sorted(files | directories))
     elif "files" not in spec:
+        # `web` in `docker restart web` may only happen to name a directory, so it counts only without `spec.files`.
         maybe_used = _unlisted_directories(words, source, working_dir)
         if maybe_used:
             fix = "list the files that the command reads in `spec.files`, or set `files: []`; the unit then runs again"
             yield replace(_unlisted_warning(source, "The command may use", sorted(maybe_used)), fix=fix)
+
+
+def _words_that_may_be_directories(spec: Mapping[str, Any]) -> frozenset[str]:
+    reads_no_files = "files" in spec and not spec["files"]
+    if reads_no_files or "fingerprint" in spec:  # A fingerprint may cover a directory.
+        return frozenset()
+    return command_paths(arguments(spec["command"]), directory="")
 
 
 def _unlisted_directories(words: Iterable[str], source: DeclaredSource, working_dir: str) -> set[str]:

@@ -135,21 +135,6 @@ def is_partial(spec: Mapping[str, Any]) -> bool:
     return spec.get("checkout") == "files"
 
 
-class _ScriptCall(tuple[str, ...]):
-    """An argument list that ends with the text of a script, which the interpreter expects in a file."""
-
-    __slots__ = ()
-
-
-def with_script_file(argv: Sequence[str], directory: Path) -> Sequence[str]:
-    """If `argv` ends with a script that needs a file, write it to `directory` and replace its text with the path."""
-    if not isinstance(argv, _ScriptCall):
-        return argv
-    script = directory / "nyl-script"
-    script.write_text(argv[-1], encoding="utf-8")
-    return (*argv[:-1], str(script))
-
-
 def arguments(step: Any) -> tuple[str, ...]:
     """Return a step's argument list. A string is a script for the interpreter in its shebang, or for `sh`.
 
@@ -174,6 +159,24 @@ def arguments(step: Any) -> tuple[str, ...]:
         return shell_call
     # The word after the script sets `$0`. With `bash` instead of `/bin/bash`, `dirname "$0"` is the working directory.
     return (*shell_call, program_name)
+
+
+class _ScriptCall(tuple[str, ...]):
+    """An argument list that ends with the text of a script, which the interpreter expects in a file.
+
+    Only this type marks such a list, so pass the result of `arguments` to `with_script_file` without copying it.
+    """
+
+    __slots__ = ()
+
+
+def with_script_file(argv: Sequence[str], directory: Path) -> Sequence[str]:
+    """If `argv` ends with a script that needs a file, write it to `directory` and replace its text with the path."""
+    if not isinstance(argv, _ScriptCall):
+        return argv
+    script = directory / "nyl-script"
+    script.write_text(argv[-1], encoding="utf-8")
+    return (*argv[:-1], str(script))
 
 
 def teardown_step(spec: Mapping[str, Any]) -> tuple[tuple[str, ...], bool]:

@@ -30,7 +30,7 @@ class _BuildError(Exception):
 
 
 class Buildah:
-    """The `Builder` for `spec.builder.tool: buildah`."""
+    """The `Builder` for `spec.builder.tool: buildah`. A failure is `started` if the registry may have changed."""
 
     def push(self, job: ImageBuildJob) -> PushedImage | Failed | Uncertain:
         """Build an image and push it under the job's tag, unless the registry already has it."""
@@ -143,8 +143,8 @@ def _temporary_names(job: ImageBuildJob) -> Iterator[dict[str, str | None]]:
     Identical builds share one image in buildah's storage. Removing a name instead of the ID deletes the image only if
     no other build still has a name for it.
 
-    A failed removal is only a warning. If another process kills `buildah rmi`, the unit is uncertain, as it is when any
-    other builder command is killed.
+    A failed removal is only a warning. But if another process kills `buildah rmi`, the execution was interrupted, so
+    the unit is uncertain even after a successful push.
     """
     names = {f"localhost/nyl/build:{secrets.token_hex(8)}": platform for platform in job.spec.platforms or (None,)}
     try:

@@ -58,10 +58,10 @@ class ImageBuildJob(Struct, frozen=True):
     def argument_options(self) -> list[str]:
         """The options for build arguments, which both builders accept."""
         arguments = dict(self.spec.build_args or {})
-        # NYL_BUILD_COMMIT is the commit of the build context, which can be in another repository. nyl's own
-        # `UnitContext` has it in `commits`, under the field's JSON pointer. The default is the source commit.
-        commits = self.context.commits if isinstance(self.context, UnitContext) else {}
-        commit = commits.get(self.spec.context.pointer, self.context.revision)
+        # NYL_BUILD_COMMIT is the commit of the directory to build, which can be in another repository.
+        commit_by_field = self.context.commits if isinstance(self.context, UnitContext) else {}
+        directory_field = self.spec.context.pointer
+        commit = commit_by_field.get(directory_field, self.context.revision)
         # buildah warns about an argument that the Dockerfile does not declare.
         if commit and _COMMIT_ARGUMENT in _declared_arguments(self.staged.dockerfile):
             arguments.setdefault(_COMMIT_ARGUMENT, commit)

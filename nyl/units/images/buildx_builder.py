@@ -38,7 +38,7 @@ class Buildx:
         """Build an image and push it under the job's tag."""
         version = job.context.run([*_BUILDX, "version"], capture_stdout=True)
         failure = failure_of("docker buildx version", version, job.unit, started=False)
-        if isinstance(failure, Uncertain):
+        if isinstance(failure, Uncertain):  # It timed out or was stopped. Other failures get advice below.
             return failure
         if version.exit_code != 0:
             problem = NOT_ON_PATH if version.missing else "has no buildx plugin"

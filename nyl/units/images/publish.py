@@ -1,16 +1,14 @@
 """Execute and verify an OciImage unit.
 
-`publish_image` looks for an image with the unit's *key tag*, which is derived from its execution key:
+`publish_image` reuses a stored image if it can, or else builds one. For a unit in `prod`, it looks under two tags:
 
-| The registry has | nyl then |
-| --- | --- |
-| A complete image for the right platform | Reuses it, even if another environment built it |
-| The same, but an operator passed `--reapply` | Builds without the cache |
-| No such image | Builds |
+    key tag           from the unit's execution key, to find an image that `prod` built before
+    shared key tag    from that key without the environment's name in `spec.tags`, to find the image that `dev` built
+
+The image must be for the right platform. If it has several, it must be *complete*, or *intact*: the registry still has
+the image of each. With `--reapply`, nyl builds anyway, and without the cache.
 
 It then sets `spec.tags` and a *digest tag*, `nyl-sha256-<digest>`, which protects the image from garbage collection.
-It returns the image's artifact. `verify_image` checks later that the image still exists. An image for several platforms
-is *complete*, or *intact*, if the registry still has the image of each platform.
 """
 
 import platform
@@ -110,7 +108,7 @@ def verify_image(unit: ResolvedUnit, context: ExecutionContext, receipt: Receipt
     except OSError as error:
         return Failed(FailureCategory.EXECUTION, retryable=True, message=str(error))
     if missing:
-        return Verified(True, f"the registry does not hold {spec.repository}@{missing[0]} any more")
+        return Verified(drifted=True, detail=f"the registry does not hold {spec.repository}@{missing[0]} any more")
     return Verified(drifted=False)
 
 
@@ -130,7 +128,7 @@ def _publish(
     manifest = registry.manifest(pushed.digest)
     if manifest is None:
         raise RegistryError(f"image {pushed.digest} was pushed, but was not found in {registry.repository.host}")
-    skipped = skipped_tags(spec, context)
+    skipped = skipped_tags(spec, context)  # A preview skips a tag such as `latest`, which every preview would set.
     artifact = _artifact(spec, manifest, registry, tag, skipped)
     set_nyl_tags(unit, manifest, stored, registry, context, is_reused=reused is not None)
     set_spec_tags(unit, spec, manifest, stored, registry, context, skipped)
@@ -140,7 +138,7 @@ def _publish(
 
 def _reusable_image(stored: StoredImages, spec: ImageSpec, registry: Registry) -> ImageManifest | None:
     """Prefer the environment's own image, so that a rollback deploys the digest that it ran before."""
-    for image in (stored.by_key_tag, stored.by_shared_key_tag):  # Another environment may have built the second.
+    for image in (stored.by_key_tag, stored.by_shared_key_tag):
         if image and image in stored.intact and _matches_platform(image, spec, registry):
             return image
     return None
@@ -162,7 +160,7 @@ def _build(
         # A push to the key tag would fail if tags are immutable, and could take the earlier image's only tag.
         tag += f"-{secrets.token_hex(4)}"
         if is_complete(by_key_tag, access.registry):
-            earlier_digest = by_key_tag.digest
+            earlier_digest = by_key_tag.digest  # buildah skips the push if it builds this image again.
     epoch = build_epoch(spec, context)
     staged = stage(spec, context)
     with _private_directory(context.temporary / "build-secrets") as directory:
@@ -192,18 +190,19 @@ def _build(
 def _is_rebuild_forced(receipt: ReceiptFacts, own_key_tag: str, *, is_still_stored: bool) -> bool:
     """Return whether an operator requested a new build with `--reapply`.
 
-    nyl sets `receipt.drifted` both for `--reapply` and to repair drift, which here is a deleted image. The registry
-    tells them apart: if the receipt's image `is_still_stored`, there is nothing to repair.
+    A driver does not see that option. `receipt.drifted` is set both for it and for drift, which is a deleted image.
+
+        The receipt's image    The unit runs because of
+        was never built        --reapply if `drifted`, because there was no image to delete
+        was deleted            drift or new inputs, so another stored image may be reused
+        is still stored        --reapply if `drifted`, or if the receipt has this key tag (unchanged inputs)
     """
     if not receipt_digests(receipt):
-        return receipt.drifted  # The receipt has no image, so this cannot be a repair.
+        return receipt.drifted
     if not is_still_stored:
-        return False  # A repair may reuse another stored image.
-    if receipt.drifted:
-        return True
-    # The retry of a failed --reapply does not set `drifted`. But if the receipt has this key tag, the inputs are
-    # unchanged. With its image still stored, the unit would then have no other reason to run.
-    return own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())
+        return False
+    # The retry of a failed --reapply does not set `drifted`, but nothing else runs a unit with unchanged inputs.
+    return receipt.drifted or own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())
 
 
 def _matches_platform(manifest: ImageManifest, spec: ImageSpec, registry: Registry) -> bool:

@@ -85,11 +85,11 @@ def _read_rules(files: Iterable[Path]) -> IgnoreRules:
 
 def _committed_directories(source: SourceField, context: ExecutionContext, rules: IgnoreRules) -> set[str]:
     """List a build context's directories from its commit, as the checkout lacks those whose files are all ignored."""
-    # For a field such as `spec.context`, `listings` has all files in its commit, and `roots` the root of its checkout.
     if not isinstance(context, UnitContext) or source.pointer not in context.listings:
-        return set()
-    parts = _locate(source, source.path, context).relative_to(context.roots[source.pointer]).parts
-    committed_files = context.listings[source.pointer].walk("/".join(parts), rules.prunes)
+        return set()  # Only the context that nyl creates for an execution lists the commit's files.
+    checkout_root, all_files = context.roots[source.pointer], context.listings[source.pointer]
+    directory = "/".join(_locate(source, source.path, context).relative_to(checkout_root).parts)
+    committed_files = all_files.walk(directory, rules.prunes)  # skips the ignored directories
     return _parent_directories(committed_files)
 
 

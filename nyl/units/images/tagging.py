@@ -142,6 +142,7 @@ def set_nyl_tags(
     """Set the digest tags, and then the two key tags.
 
     `stored` has the tags from before the execution. `is_reused` means that `manifest` was found there, and not built.
+    A build has already pushed the key tag, unless that tag existed.
     """
     _set_digest_tags(manifest, registry)
     for image in stored.intact:
@@ -150,7 +151,7 @@ def set_nyl_tags(
     own_tag = key_tag(context.execution_key)
     if stored.by_key_tag and stored.by_key_tag != manifest:  # the tag still points to an earlier image
         _move_key_tag(own_tag, manifest, registry, context)
-    elif is_reused and not stored.by_key_tag:  # without a build, nothing has pushed the tag
+    elif is_reused and not stored.by_key_tag:
         _create_nyl_tag(own_tag, manifest, registry)
     shared_tag = shared_key_tag(unit, context)
     if shared_tag is None or stored.by_shared_key_tag == manifest:
@@ -235,7 +236,7 @@ def tag_action(digest: str, named: str | None, own: Collection[str], *, move: bo
 
     `named` is the digest that the tag points to now, or None for a new tag. A tag may be moved from one of the unit's
     `own` earlier images, or from any image if `move` (`spec.moveTags`) is set. Refusing is safe for consumers, because
-    they pull the image by its digest.
+    they pull the image by its digest. The caller overrules REFUSE if `_was_moved_by_nyl`.
     """
     if named == digest:
         return TagAction.KEEP
