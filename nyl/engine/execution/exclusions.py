@@ -73,7 +73,7 @@ def _evaluate(
             terragrunt = find_terragrunt(context, directory)
             return evaluate_exclusion(terragrunt, context, directory, command)
     except TerraformError as error:
-        return error.without_effect
+        return error.as_failure
     except (NylError, OSError) as error:
         return _failure(f"the `exclude` block of {unit} could not be evaluated: {error}")
 

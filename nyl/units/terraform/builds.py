@@ -9,7 +9,7 @@ from nyl.units.commands.steps import arguments, interruption_failure, warn_about
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import Planned
 from nyl.units.terraform.error import TerraformError
-from nyl.units.terraform.initialization import as_committed, file_errors
+from nyl.units.terraform.initialization import file_errors, uninitialized_workdir
 from nyl.units.terraform.inputs import SOURCE
 from nyl.units.terraform.sensitive import mask_variables
 from nyl.units.terraform.workdir import as_setup
@@ -21,7 +21,7 @@ def build(program: str, unit: ResolvedUnit, context: ExecutionContext) -> None:
     """Like `run_prepare`, but first mask the module's sensitive variables, which the command could print."""
     if "prepare" in unit.spec:
         with file_errors():
-            mask_variables(as_committed(program, unit, context))
+            mask_variables(uninitialized_workdir(program, unit, context))
         run_prepare(unit, context)
 
 

@@ -1,4 +1,4 @@
-"""The error that aborts an operation of the Terraform driver, which returns `without_effect` or `with_effect`."""
+"""The error that aborts an operation of the Terraform driver. The driver catches it, and returns it as an outcome."""
 
 from nyl.core.structs import replace
 from nyl.core.tracing import TracedError
@@ -38,12 +38,12 @@ class TerraformError(TracedError):
         self._failed = replace(self._failed, detail=detail)
 
     @property
-    def without_effect(self) -> Failed:
+    def as_failure(self) -> Failed:
         """This error as the outcome of a read-only operation, such as a plan."""
         return replace(self._failed, started=False)
 
     @property
-    def with_effect(self) -> Failed | Uncertain:
+    def as_outcome(self) -> Failed | Uncertain:
         """This error as the outcome of an execution or a teardown, which may have changed resources."""
         if self._interrupted:
             return Uncertain(

@@ -1,21 +1,19 @@
-"""Delay Terraform's output until the sensitive values in it can be masked. A plan does so like this:
+"""Delay Terraform's output until the sensitive values in it can be masked.
 
-    with held.from_first_error():  # or `before_state_is_masked`, if the state has not been read yet
-        result = workdir.run("plan", translate=held.after_progress)
+A plan may print a database password, which nyl learns only afterwards, when it reads the saved plan or the state:
+
+    with held.from_first_error():  # holds standard error
+        result = workdir.run("plan", translate=held.filter_plan_line)  # holds standard output
     result = held.release_errors(result)
-    mask_plan(workdir, plan)
+    mask_plan(workdir, plan)  # registers the password for masking
     held.release()
 
-Each stream is held separately:
-
-    standard output    by `after_progress` in a plan, or `hold` in an apply, until `release`
-    standard error     by either context manager, which replaces the context's `sink`, until `release_errors`
-
-The `sink` is the function that prints a line. A `Transcript` masks bytes, and passes them to a sink as lines.
+nyl runs drivers in a `UnitContext`, whose `sink` is the function that prints a line. Holding standard error means
+replacing that function. Any other context, such as a test double, has no `sink`, so its lines are not delayed.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from nyl.core.masking import Masker
@@ -39,14 +37,14 @@ _ERRORS_WITHHELD = (
 
 
 class HeldOutput:
-    """The delayed lines of one command. Only a `UnitContext`, nyl's own context for drivers, can delay a line."""
+    """The delayed lines of one command."""
 
     def __init__(self, context: ExecutionContext) -> None:
         self._context = context
         self.data = bytearray()  # the held standard output
         self._held_errors: list[str] = []
-        self._progress_before_masking: Transcript | None = None
-        """Prints progress messages while the `sink` holds all lines. None outside `before_state_is_masked`."""
+        self._filter_progress: Callable[[bytes], str | None] = lambda line: line.decode(errors="replace")
+        """Returns the text to print for a progress message. `before_state_is_masked` replaces it temporarily."""
         self._printer: LastLines | None = None
         """Prints lines to the original `sink`, and remembers the last ones for the command's result."""
 
@@ -61,28 +59,36 @@ class HeldOutput:
             self.data += line + b"\n"
         return None if isinstance(self._context, UnitContext) else line.decode(errors="replace")
 
-    def after_progress(self, line: bytes) -> str | None:
-        """Return a line of `plan` to print now, or None. The progress messages end at the first blank line."""
-        is_past_progress = bool(self.data) or not line.strip()
-        if is_past_progress:
+    def filter_plan_line(self, line: bytes) -> str | None:
+        """Return the text to print now for a line of `plan`, or None.
+
+        Progress messages, such as `aws_vpc.main: Refreshing state... [id=vpc-1]`, come first and are not delayed.
+        """
+        is_holding = bool(self.data)
+        if is_holding or not line.strip():  # The first blank line ends the progress messages.
             return self.hold(line)
-        if self._progress_before_masking is None:  # The state is masked already, so the message can keep its IDs.
-            return line.decode(errors="replace")
-        message = _INSTANCE_KEY.sub(b"[...]", line)
-        if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # the ID continues on the next line
-            return self.hold(line)
-        self._progress_before_masking.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
-        return None
+        return self._filter_progress(line)
 
     @contextmanager
     def before_state_is_masked(self) -> Iterator[None]:
-        """Keep all of standard error, and remove resource IDs and `for_each` keys from the progress messages."""
+        """Hold all of standard error, and remove resource IDs and `for_each` keys from the progress messages.
+
+        Use this instead of `from_first_error` if the state has not been read yet. It requires a `UnitContext`.
+        """
         context = self._context
         assert isinstance(context, UnitContext)
-        sink = context.sink
-        self._printer = LastLines(context.sink)
-        context.sink = self._held_errors.append
-        self._progress_before_masking = Transcript(self._printer, context.masker)
+        sink, filter_progress = context.sink, self._filter_progress
+        self._printer = LastLines(sink)
+        progress = Transcript(self._printer, context.masker)  # masks and prints what it is fed
+
+        def print_without_ids(line: bytes) -> str | None:
+            message = _INSTANCE_KEY.sub(b"[...]", line)
+            if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # the ID continues on the next line
+                return self.hold(line)
+            progress.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
+            return None
+
+        context.sink, self._filter_progress = self._held_errors.append, print_without_ids
         try:
             yield
         except TerraformError:
@@ -91,12 +97,11 @@ class HeldOutput:
                 self._printer(_ERRORS_WITHHELD)
             raise
         finally:
-            context.sink = sink
-            self._progress_before_masking = None
+            context.sink, self._filter_progress = sink, filter_progress
 
     @contextmanager
     def from_first_error(self) -> Iterator[None]:
-        """Keep all lines from the first error on.
+        """Hold standard error from the first error on.
 
         A Helm error can quote a Kubernetes object with secrets over several lines, which are removed together.
         """
@@ -123,7 +128,7 @@ class HeldOutput:
             context.sink = sink
 
     def release_errors(self, result: ToolResult) -> ToolResult:
-        """Show the errors that were kept, and return the result with its last lines masked again."""
+        """Print the held errors, and return the result with its last lines masked again."""
         printer = self._printer
         if printer is None or not isinstance(self._context, UnitContext):
             return result

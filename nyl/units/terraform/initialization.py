@@ -1,18 +1,13 @@
 """Run `init` in a unit's root module, and return the `Workdir` in which further commands run.
 
-`open_workdir` deletes the files that it generated on exit. `prepared` leaves them, for `nyl exec`. Both select the
-tool, Terraform or OpenTofu, and call `_run_init`, with or without Terragrunt. A failed `init` is repeated:
+Most operations use `open_workdir`. Suppose that the unit `db` sets `workspace: prod`, and the backend has no state for
+it yet. Commands then use an empty local state, the *scratch state*, in two cases:
 
-    _init_in_either_workspace    in the unit's workspace, if the default one is unusable
-    _init_with_cache_fallback    with an empty plugin cache, after a checksum error
-    _run_init                    without the backend, if a plan cannot create the missing state
+* The workspace `prod` does not exist. Planning must not create it, but most backends would as soon as a command reads
+  it. Before a command writes state, `ensure_workspace` restores the real backend and creates the workspace.
+* `init` tries to create the state for a plan and cannot, as with read-only credentials.
 
-Despite its name, `workspace_exists` says whether the backend has a state for the unit. If not, `_set_backend_aside`
-clears it, and `_use_scratch_state` then overrides the backend with an empty local state. This happens in two cases:
-
-* The workspace does not exist. Planning must not create it, but most backends would as soon as a command reads it.
-  Before a command writes state, `with_workspace` restores the real backend and creates the workspace.
-* A plan finds that the state does not exist, and cannot create it, as with read-only credentials.
+In both cases `_set_backend_aside` disconnects the real backend, and `_use_scratch_state` then configures the local one.
 """
 
 import os
@@ -71,8 +66,8 @@ class Preparation(Struct, frozen=True):
     """How to initialize a module."""
 
     purpose: Purpose = Purpose.INSPECT
-    before_init: "Callable[[Workdir], None] | None" = None
-    """Called once the module's files exist: before `init`, or after it with Terragrunt, which generates them."""
+    on_module_ready: "Callable[[Workdir], None] | None" = None
+    """Called once the module's files exist. That is before `init`, unless Terragrunt generates them during `init`."""
     keeps_mocks: bool = False
     """Whether Terragrunt may use `mock_outputs`."""
     may_lack_state: bool = False
@@ -83,13 +78,13 @@ class Preparation(Struct, frozen=True):
 def open_workdir(
     program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None
 ) -> Iterator[Workdir]:
-    """Initialize a module, and delete the generated files on exit because they include backend credentials."""
+    """Initialize a module. On exit, delete the generated files, because they include backend credentials."""
     directory = context.located(unit.spec["source"]["path"], SOURCE)
     generated = [name for name in (LOCK_FILE, _BACKEND_FILE, _SCRATCH_FILE) if not os.path.lexists(directory / name)]
     cleanup = ExitStack()
     try:
         with file_errors():
-            workdir = _prepare(program, unit, context, how or Preparation(), cleanup)
+            workdir = _initialize(program, unit, context, how or Preparation(), cleanup)
         yield workdir
     finally:
         with suppress(OSError):
@@ -99,22 +94,24 @@ def open_workdir(
                 remove(directory / name)
 
 
-def prepared(program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None) -> Workdir:
-    """Initialize a unit's module and select its workspace, without creating it. Raises TerraformError."""
+def prepare_and_keep(
+    program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None
+) -> Workdir:
+    """Initialize a module like `open_workdir`, but keep the generated files for `nyl exec`. Raises TerraformError."""
     with file_errors():
-        return _prepare(program, unit, context, how or Preparation(), ExitStack())
+        return _initialize(program, unit, context, how or Preparation(), ExitStack())
 
 
-def as_committed(program: str, unit: ResolvedUnit, context: ExecutionContext) -> Workdir:
+def uninitialized_workdir(program: str, unit: ResolvedUnit, context: ExecutionContext) -> Workdir:
     """Return a unit's module for reading its files. Its tool has not been selected, so it cannot run commands."""
     directory = context.located(unit.spec["source"]["path"], SOURCE)
     binary = Binary(program, Path(program))
     return Workdir(unit, context, binary, directory, directory / _DATA_DIR, {}, _var_files(unit, context))
 
 
-def with_workspace(workdir: Workdir) -> Workdir:
+def ensure_workspace(workdir: Workdir) -> Workdir:
     """Create the unit's workspace if it does not exist. Call it before writing state. Raises TerraformError."""
-    if workdir.workspace_exists:
+    if not workdir.lacks_state:
         return workdir
     with file_errors():
         (workdir.folder / _SCRATCH_FILE).unlink()
@@ -140,7 +137,7 @@ def cannot_create_state(result: ToolResult) -> bool:
     return result.exit_code != 0 and bool(_CANNOT_CREATE_STATE.search(" ".join(words)))
 
 
-def _prepare(
+def _initialize(
     program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation, cleanup: ExitStack
 ) -> Workdir:
     if isinstance(context, UnitContext):
@@ -153,18 +150,18 @@ def _prepare(
         remove(data)
     unit, binary = select_binary(program, unit, context, directory)
     workdir = Workdir(unit, context, binary, directory, data, _tool_variables(unit, context), _var_files(unit, context))
-    workdir = workdir.with_variables(**path_variable(binary, context.variables, workdir.place("tool-bin")))
+    workdir = workdir.with_variables(**path_variable(binary, context.variables, workdir.temporary_path("tool-bin")))
     if unit.spec.get("terragrunt"):
-        return _prepare_with_terragrunt(workdir, how, cleanup)
-    return _prepare_without_terragrunt(workdir, how)
+        return _initialize_with_terragrunt(workdir, how, cleanup)
+    return _initialize_without_terragrunt(workdir, how)
 
 
-def _prepare_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
+def _initialize_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
     spec = workdir.unit.spec
     if "backendType" in spec:
         write_backend_block(workdir.folder / _BACKEND_FILE, spec["backendType"])
-    if how.before_init is not None:
-        how.before_init(workdir)
+    if how.on_module_ready is not None:
+        how.on_module_ready(workdir)
     if how.purpose is Purpose.VALIDATE:
         return workdir
     locked_before_init = locked_providers(workdir.folder)
@@ -172,7 +169,7 @@ def _prepare_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
     workdir = _run_init(workdir, may_use_pg=may_use_pg, may_lack_state=how.may_lack_state)
     check_backend(workdir.backend, workdir.workspace, spec.get("backendType"))
     _warn_unpinned(workdir, locked_before_init)
-    if not workdir.workspace_exists:  # `_run_init` could not create the state, and has set the backend aside.
+    if workdir.lacks_state:  # `_run_init` could not create the state, and has set the backend aside.
         _use_scratch_state(workdir)
     elif _is_workspace_missing(workdir):
         workdir = _set_backend_aside(workdir)
@@ -180,16 +177,15 @@ def _prepare_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
     return workdir
 
 
-def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitStack) -> Workdir:
+def _initialize_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitStack) -> Workdir:
     """Terragrunt assembles the module in its cache, so the module's directory is known only after `init`."""
     from nyl.units.terraform.terragrunt.session import TerragruntSession
 
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
     if how.purpose is Purpose.VALIDATE:
         return replace(workdir, terragrunt=session)
-    # A teardown runs the last deployed commit, whose `exclude` blocks may be outdated. They are ignored if nyl has
-    # already checked those of the current commit, and in a preview.
-    obeys_exclusions = not isinstance(workdir.context, UnitContext) or workdir.context.obeys_exclusions
+    # The engine clears this flag for some teardowns, because the `exclude` blocks of the deployed commit may be stale.
+    obeys_exclusions = workdir.context.obeys_exclusions if isinstance(workdir.context, UnitContext) else True
     if obeys_exclusions and how.purpose is not Purpose.INSPECT:
         session.check_not_excluded(how.purpose.value)
     if not how.keeps_mocks:
@@ -201,12 +197,12 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     workdir = replace(workdir, terragrunt=session)
     backend_type, _ = session.config.backend
     workdir = _run_init(workdir, may_use_pg=backend_type == "pg", may_lack_state=may_lack_state)
-    if how.before_init is not None:
-        how.before_init(workdir)
-    if workdir.workspace_exists:
-        session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
-    else:  # `_run_init` could not create the state, and has set the backend aside.
+    if how.on_module_ready is not None:
+        how.on_module_ready(workdir)
+    if workdir.lacks_state:  # `_run_init` could not create the state, and has set the backend aside.
         _use_scratch_state(workdir)
+    else:
+        session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
     _warn_unpinned(workdir, locked_before_init)
     return workdir
 
@@ -216,13 +212,12 @@ def _run_init(workdir: Workdir, *, may_use_pg: bool, may_lack_state: bool) -> Wo
 
     With `may_use_pg`, other units wait, because the pg backend cannot create its schema concurrently.
 
-    If `may_lack_state` is set and the state cannot be created, the result has `workspace_exists=False`. The caller
-    then sets up the scratch state.
+    With `may_lack_state`, a state that cannot be created is not an error, and the result has `lacks_state` set.
     """
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=may_use_pg, readonly=readonly) as variables:
         workdir, result = _init_with_cache_fallback(workdir.with_variables(**variables))
-        if may_lack_state and _failed_to_create_own_state(workdir, result):
+        if may_lack_state and _failed_to_create_unit_state(workdir, result):
             show_progress(workdir.context, "Planning with an empty state instead, which needs no write access.")
             # Repeat `init`, because it stopped before it installed the providers.
             workdir = _set_backend_aside(_in_init_directory(workdir))
@@ -236,7 +231,7 @@ def _in_init_directory(workdir: Workdir) -> Workdir:
     """Return the working directory in which `init` ran. With Terragrunt, it is in Terragrunt's cache."""
     if workdir.terragrunt is None:
         return workdir
-    folder = workdir.terragrunt.folder
+    folder = workdir.terragrunt.tool_directory
     return replace(workdir, folder=folder, data=folder / workdir.environment["TF_DATA_DIR"])
 
 
@@ -245,7 +240,7 @@ def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdi
     result = _init_in_either_workspace(workdir, *arguments)
     if result.exit_code != 0 and any("checksum" in line for line in result.last_lines):
         # The lock file may accept a downloaded archive although it rejects the unpacked copy in the cache.
-        private = workdir.place("plugins")
+        private = workdir.temporary_path("plugins")
         private.mkdir(exist_ok=True)
         workdir = workdir.with_variables(TF_PLUGIN_CACHE_DIR=str(private))
         result = _init_in_either_workspace(workdir, *arguments)
@@ -261,7 +256,8 @@ def _init_in_either_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     if not _declares_workspace(workdir):
         return workdir.init(*arguments)
     in_default = workdir.with_variables(TF_WORKSPACE="").init(*arguments)
-    if in_default.exit_code == 0 or _is_provider_error(in_default):
+    is_provider_error = any("provider" in line for line in in_default.last_lines if line.startswith("Error: "))
+    if in_default.exit_code == 0 or is_provider_error:
         return in_default
     in_declared = workdir.init(*arguments)
     if in_declared.exit_code == 0:
@@ -273,21 +269,17 @@ def _init_in_either_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     return in_default
 
 
-def _is_provider_error(result: ToolResult) -> bool:
-    return any("provider" in line for line in result.last_lines if line.startswith("Error: "))
-
-
 def _init_failure(workdir: Workdir, result: ToolResult) -> TerraformError:
     failure = workdir.failed("init", result)
     if "backendType" in workdir.unit.spec and "Duplicate" in str(failure) and "backend" in str(failure):
         return TerraformError("spec.backendType is set, but the module has a backend block; remove spec.backendType")
-    if _failed_to_create_own_state(workdir, result):
+    if _failed_to_create_unit_state(workdir, result):
         message = f"the Terraform state does not exist, and could not be created: {failure}"
-        return TerraformError(message, detail=failure.without_effect.detail, exit_code=result.exit_code)
+        return TerraformError(message, detail=failure.as_failure.detail, exit_code=result.exit_code)
     return failure
 
 
-def _failed_to_create_own_state(workdir: Workdir, result: ToolResult) -> bool:
+def _failed_to_create_unit_state(workdir: Workdir, result: ToolResult) -> bool:
     if not cannot_create_state(result):
         return False
     # Terragrunt prints the same error if a dependency has no state.
@@ -309,7 +301,7 @@ def _is_workspace_missing(workdir: Workdir) -> bool:
 
 
 def _set_backend_aside(workdir: Workdir) -> Workdir:
-    """Set aside the record of the backend, so that no command contacts it."""
+    """Move the backend settings that `init` saved, so that no command contacts the backend. Sets `lacks_state`."""
     (workdir.data / BACKEND_RECORD).replace(workdir.data / REAL_BACKEND_RECORD)
     return replace(workdir, workspace_exists=False)
 
@@ -317,7 +309,7 @@ def _set_backend_aside(workdir: Workdir) -> Workdir:
 def _use_scratch_state(workdir: Workdir) -> None:
     """Run `init` again with a local backend in the temporary directory. The real backend must have been set aside."""
     write_backend_block(workdir.folder / _SCRATCH_FILE, "local")
-    scratch = workdir.place("workspaces")
+    scratch = workdir.temporary_path("workspaces")
     (scratch / workdir.workspace).mkdir(parents=True, exist_ok=True)
     options = backend_options(workdir, {"path": str(scratch / "default.tfstate"), "workspace_dir": str(scratch)})
     with lock_plugin_cache(workdir.context):
@@ -343,8 +335,8 @@ def _warn_unpinned(workdir: Workdir, locked_before_init: frozenset[str]) -> None
 
 
 def _tool_variables(unit: ResolvedUnit, context: ExecutionContext) -> dict[str, str]:
-    """Return the environment variables that nyl sets. `spec.env` can override only the cache and memory settings."""
-    defaults = {**cache_variables(context), **COLLECT_RARELY}
+    """Return the environment variables that nyl sets. `spec.env` can override only those in `defaults`."""
+    defaults = {**cache_variables(context), **COLLECT_RARELY}  # The latter tunes Go's garbage collector for speed.
     if len(os.fsencode(context.variables["TMPDIR"])) > _MAX_SOCKET_DIRECTORY:
         defaults["PLUGIN_UNIX_SOCKET_DIR"] = "/tmp"
     variables = {name: value for name, value in defaults.items() if name not in context.variables}

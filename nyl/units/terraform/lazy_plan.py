@@ -2,10 +2,10 @@
 
 For example, `LazyPlan(workdir, make_plan(workdir)).confirm()` reads the plan only if an approval or policy needs it.
 
-Before an apply, the tool's version and the module's outputs must match the unit's spec. These *declarations*, which
-also include the variables, have three sources. Each checks them, and `checked_declarations` uses the first that works:
+Before an apply, `checked_declarations` compares the module's outputs and variables, and the tool's version, with the
+unit's spec. It uses the first of these sources that works. Each raises TerraformError on a mismatch:
 
-    parsed_declarations    reads the module's files, unless the tool is a shim or a wrapper script
+    parsed_declarations    reads the module's files, unless a shim or a wrapper script hides the tool's version
     cached_declarations    has the result of an earlier `show`
     show                   asks the tool
 """
@@ -24,7 +24,7 @@ from nyl.units.terraform.module_declarations import (
     cached_declarations,
     parsed_declarations,
 )
-from nyl.units.terraform.ownership import claimed_version
+from nyl.units.terraform.ownership import format_version
 from nyl.units.terraform.plans import SavedPlan, empty_plan, make_plan, plan_text, show_plan, with_document
 from nyl.units.terraform.replacements import keeps_resources
 from nyl.units.terraform.withheld_inputs import check_withheld_inputs
@@ -61,10 +61,10 @@ class LazyPlan:
         return "" if self.show().complete else "deferred changes"
 
     @property
-    def claimed_state(self) -> str:
+    def state_version(self) -> str:
         """The version of the state from which the plan was made, such as `lineage d0d3..., serial 2`, or ''."""
         state = self.saved.prior_state
-        return claimed_version(state.lineage, state.serial) if state else ""
+        return format_version(state.lineage, state.serial) if state else ""
 
     @property
     def keeps_resources(self) -> bool:
@@ -94,7 +94,7 @@ class LazyPlan:
             change.outputs,
             change.values,
             document=document,
-            state_version=self.claimed_state,
+            state_version=self.state_version,
             outline=change.outline,
             former_digest=change.former_digest,
             former_outline=change.former_outline,
@@ -130,7 +130,7 @@ class LazyPlan:
 
     def check_module(self) -> None:
         """Raise TerraformError if the module's declarations do not match the unit. This does not use the cache."""
-        if parsed_declarations(self.workdir) is None:
+        if parsed_declarations(self.workdir) is None:  # Both this call and `show` raise on a mismatch.
             self.show()
 
     def check_preview_imports(self) -> None:

@@ -21,8 +21,10 @@ def stops_readers(losses: Sequence[OutputLoss], changes: Iterable[ResourceChange
     default would open a firewall. That update was not in the reviewed plan of `app`, so `app` waits.
 
     Waiting is safe only while the old resources exist: if one of three servers is deleted, a DNS record that waited
-    would keep the dead address. So if the change also deletes a resource, units wait only if a whole output is removed.
-    A replacement does not count as a deletion, and neither does the removal of a deposed object that it left.
+    would keep the dead address. So if the change deletes a resource, a lost key makes no unit wait. A whole lost output
+    still does, because a unit that ran would get no new value, only its default or an error.
+
+    A replacement is not a deletion, and neither is the removal of the deposed object that it left (`leftover`).
     """
     if any(change.action is ResourceAction.DELETE and not change.leftover for change in changes):
         return any(loss.is_whole for loss in losses)

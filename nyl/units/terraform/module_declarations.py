@@ -2,9 +2,9 @@
 
 For example, `check_declarations` fails a unit whose `spec.outputs` has `url`, if the module has no such output.
 
-The JSON plan has the declarations, but `show -json` is slow, because it starts every provider to load its schema. They
-depend only on the root module's files, so an operation that needs no change digest first tries `parsed_declarations`,
-and then `cached_declarations`, which has the result of an earlier `show -json`.
+The JSON plan has these declarations, but `show -json` is slow, because it starts every provider. An operation that does
+not need that plan for a change digest therefore tries `parsed_declarations` first, and then `cached_declarations`. The
+cache has the result of an earlier `show -json` for the same files of the root module.
 """
 
 import hashlib
@@ -83,7 +83,8 @@ def parsed_declarations(workdir: Workdir) -> ModuleDeclarations | None:
 
     Raises TerraformError if they do not match the unit.
     """
-    if not workdir.binary.is_direct or workdir.backend.is_hosted:  # A shim or a server may run another version.
+    # A version manager's shim, a wrapper script or a server may run another version of the tool.
+    if not workdir.binary.is_direct or workdir.backend.is_hosted:
         return None
     # OpenTofu before 1.8 ignores .tofu files, as Terraform does.
     dialect = workdir.binary.program if release(workdir.version) >= (1, 8) else "terraform"
@@ -91,7 +92,7 @@ def parsed_declarations(workdir: Workdir) -> ModuleDeclarations | None:
     outputs = {name: output.settings.get("sensitive", False) for name, output in module.outputs.items()}
     is_literal = all(isinstance(sensitive, bool) for sensitive in outputs.values())
     missing_outputs = workdir.unit.outputs.keys() - outputs.keys()
-    if module.syntax_errors or not is_literal or missing_outputs:
+    if module.syntax_errors or not is_literal or missing_outputs:  # Only the tool can confirm a missing output.
         return None
     declarations = ModuleDeclarations(outputs, frozenset(module.variables), workdir.version)
     check_declarations(declarations, workdir)
@@ -103,7 +104,7 @@ def cached_declarations(workdir: Workdir) -> ModuleDeclarations | None:
 
     The cache is not used with a wrapper script, which may run a different tool each time.
     """
-    version = None if is_script(workdir.binary.path) else workdir.initialized_by
+    version = None if is_script(workdir.binary.path) else workdir.init_version
     module = None if version is None else _read_cached(workdir, version)
     if module is not None:
         check_declarations(module, workdir)

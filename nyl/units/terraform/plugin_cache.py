@@ -1,7 +1,8 @@
 """Share one cache of Terraform providers between all units on a machine.
 
 The cache has a package, such as `registry.terraform.io/hashicorp/aws/5.0.0/linux_amd64`, for each provider, version
-and platform. Concurrent `init` commands corrupt a cache, so each runs inside `plugin_cache_for_init`.
+and platform. Concurrent `init` commands corrupt a cache, so each either locks the shared cache or gets a *private*
+one, a temporary directory of symlinks to the shared packages.
 """
 
 import os
@@ -33,56 +34,67 @@ _PROVIDER = re.compile(r'^\s*provider\s+"([^"]+)"', re.MULTILINE)
 def plugin_cache_for_init(
     context: ExecutionContext, module: Path, *, exclusive: bool, readonly: bool = False
 ) -> Iterator[Mapping[str, str]]:
-    """Yield the environment variables that give an `init` safe use of the cache. Raises TerraformError or OSError.
+    """Make the cache safe for one `init` of `module`. Raises TerraformError or OSError.
 
-    Usually `init` runs in parallel with others, on a *private* cache of symlinks to the shared packages. It keeps the
-    shared cache locked instead in these cases:
+    The caller has already set the `cache_variables`. This yields the variables that override them, if any.
 
-    * It is expected to download providers, so other units should wait and reuse them. This includes the first `init`
-      on a machine, and one whose lock file lists a provider that the cache cannot supply.
+    Usually `init` runs in parallel with others. It keeps the shared cache locked instead in these cases:
+
+    * It is expected to download providers, so other units should wait and reuse them.
     * The unit sets one of the `cache_variables` itself, so its choice of cache is kept.
     * The caller passes `exclusive`, for example because the pg backend cannot create its schema concurrently.
-
-    Unless `readonly`, the module's lock file gets the checksums that `init` needs to accept the cached packages.
     """
     cache = _shared_cache(context)
     lock_file = module / LOCK_FILE
     first_init_marker = cache.with_name("plugins-used")
-    archives = cache.with_name(ARCHIVES)
     unit_configures_cache = not context.variables.keys().isdisjoint(cache_variables(context))
     # The unit's own cache, which may be relative to the module, or else the shared one.
     configured_cache = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
     with lock_plugin_cache(context):
         packages = _packages(cache)
-        # A provider version is *mismatched* if it is cached, but the lock file does not accept the cached package.
-        mismatched = complete_lock_file(lock_file, configured_cache, archives, readonly=readonly)
-        cached_versions = set(map(_without_platform, packages))
-        missing = {entry.name for entry in read_lock_file(lock_file)} - cached_versions
-        needs_download = missing or mismatched
-        is_first_init = not first_init_marker.exists()
-        if exclusive or unit_configures_cache or needs_download or is_first_init:  # `init` runs with the lock held.
-            private = None
-            if mismatched and not unit_configures_cache:
-                # `init` would overwrite a mismatched package that another unit may be running. Hide it from `init`.
-                usable = {package for package in packages if _without_platform(package) not in mismatched}
-                private = _private_cache(context, usable)
-            with keeping_archives(lock_file, archives, Path(context.variables["TMPDIR"])):
-                yield {"TF_PLUGIN_CACHE_DIR": str(private)} if private else {}
-            if private:
-                _copy_downloads(private, cache)
+        # Unless `readonly`, add checksums to `.terraform.lock.hcl`, so that it accepts the cached packages. The
+        # provider versions whose packages it still rejects are returned.
+        rejected = complete_lock_file(lock_file, configured_cache, cache.with_name(ARCHIVES), readonly=readonly)
+        missing = {entry.name for entry in read_lock_file(lock_file)} - set(map(_without_platform, packages))
+        expects_download = missing or rejected or not first_init_marker.exists()
+        if exclusive or unit_configures_cache or expects_download:
+            yield from _locked_init(context, lock_file, packages, hidden=set() if unit_configures_cache else rejected)
             first_init_marker.touch()
             return
-    # No download is expected, so this `init` runs without the lock. If it downloads a package anyway, share that.
+    yield from _parallel_init(context, packages)
+
+
+def _locked_init(
+    context: ExecutionContext, lock_file: Path, packages: set[str], hidden: set[str]
+) -> Iterator[Mapping[str, str]]:
+    """Let `init` download providers while the caller has the cache locked.
+
+    `init` would overwrite a package that `lock_file` rejects, although another unit may be running it. If such versions
+    are `hidden`, `init` gets a private cache without them.
+    """
+    cache = _shared_cache(context)
+    visible = {package for package in packages if _without_platform(package) not in hidden}
+    private = _private_cache(context, visible) if hidden else None
+    with keeping_archives(lock_file, cache.with_name(ARCHIVES), Path(context.variables["TMPDIR"])):
+        yield {"TF_PLUGIN_CACHE_DIR": str(private)} if private else {}
+    if private:
+        _copy_downloads(private, cache)
+
+
+def _parallel_init(context: ExecutionContext, packages: set[str]) -> Iterator[Mapping[str, str]]:
+    """Give `init` a private cache, which needs no lock. If it downloads a package after all, share that."""
     private = _private_cache(context, packages)
     yield {"TF_PLUGIN_CACHE_DIR": str(private)}
     if _packages(private) - packages:
         with lock_plugin_cache(context):
-            _copy_downloads(private, cache)
+            _copy_downloads(private, _shared_cache(context))
 
 
 def locked_providers(module: Path) -> frozenset[str]:
     """Return the provider addresses in a module's lock file, if it has one."""
-    return frozenset(_PROVIDER.findall(_lock_file_text(module)))
+    file = module / LOCK_FILE
+    text = file.read_text("utf-8", "replace") if file.is_file() else ""
+    return frozenset(_PROVIDER.findall(text))
 
 
 def cache_variables(context: ExecutionContext) -> Mapping[str, str]:
@@ -123,11 +135,6 @@ def lock_cache_directory(folder: Path, context: ExecutionContext) -> AbstractCon
     return file_lock(folder / "lock", check=lambda: _raise_if_stopped(context))
 
 
-def _lock_file_text(module: Path) -> str:
-    file = module / LOCK_FILE
-    return file.read_text("utf-8", "replace") if file.is_file() else ""
-
-
 def _shared_cache(context: ExecutionContext) -> Path:
     return context.cache / "terraform" / "plugins"
 
@@ -142,7 +149,6 @@ def _without_platform(package: str) -> str:
 
 
 def _private_cache(context: ExecutionContext, packages: set[str]) -> Path:
-    """Create a private cache with links to packages of the shared one."""
     private = Path(tempfile.mkdtemp(prefix="plugins-", dir=context.temporary))
     for package in packages:
         (private / package).parent.mkdir(parents=True, exist_ok=True)
@@ -157,12 +163,8 @@ def _copy_downloads(private: Path, cache: Path) -> None:
 
 
 def _raise_if_stopped(context: ExecutionContext) -> None:
+    waiting = "while waiting for another unit's `init` to release the plugin cache"
     if context.cancellation.cancelled:
-        raise TerraformError(
-            "the run was cancelled while waiting for another unit's `init` to release the plugin cache",
-            interrupted=True,
-        )
+        raise TerraformError(f"the run was cancelled {waiting}", interrupted=True)
     if context.deadline is not None and time.monotonic() >= context.deadline:
-        raise TerraformError(
-            "the unit timed out while waiting for another unit's `init` to release the plugin cache", interrupted=True
-        )
+        raise TerraformError(f"the unit timed out {waiting}", interrupted=True)

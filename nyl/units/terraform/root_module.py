@@ -35,34 +35,35 @@ from nyl.units.terraform.state_names import state_name
 class RootModule:
     """A root module as one unit runs it in one environment.
 
-    `directory` is the module's path in `tree`, `program` is `terraform` or `tofu`, and `spec` is the unit's spec.
-    Paths in the spec are relative to `folder`, the project directory. If the unit pins its module to another commit or
-    repository, `folder` is in `project_tree` instead of `tree`.
+    The module is at `module_directory` in `tree`, and `program` is `terraform` or `tofu`. Paths in the unit's `spec`
+    are relative to `project_directory`. That is in `tree` too, or in `project_tree` if the unit pins its module to
+    another commit or repository.
+
+    Subclasses for Terragrunt override `_value`, `is_readable`, `state` and `backend_state`, among others.
     """
 
     def __init__(
         self,
         tree: SourceTree,
-        directory: str,
+        module_directory: str,
         program: str,
         spec: Mapping[str, Any],
-        folder: str = "",
+        project_directory: str = "",
         project_tree: SourceTree | None = None,
     ) -> None:
         self._spec = spec
-        self._file_reads = FileReads(tree, directory, program)
+        self._file_reads = FileReads(tree, module_directory, program)
         """Loads modules, and records the paths that evaluated expressions read, as in `file("init.sh")`."""
-        self._project = DeclaredSource(project_tree or tree, folder)
-        var_files = [(tree, path) for path in automatic_var_files(tree, directory)]
+        self._project = DeclaredSource(project_tree or tree, project_directory)
+        var_files = [(tree, path) for path in automatic_var_files(tree, module_directory)]
         var_files += [(self._project.tree, self._project.locate(path)) for path in spec.get("varFiles", ())]
         self.var_files = tuple(path for _, path in var_files)
         """The automatically loaded variable files, such as `terraform.tfvars`, and then `spec.varFiles`."""
         self._variables = RootVariables(spec, var_files)
-        self.module = self._file_reads.module(directory)
+        self.module = self._file_reads.module(module_directory)
         self._scope = Scope(self.module, self._value, self._variables.workspace, self._file_reads)
 
     def _value(self, name: str, default: Value) -> Value:
-        """Return the value of an input variable. The subclass for Terragrunt adds its `inputs`."""
         return self._variables.value(name, default)
 
     @cached_property
@@ -87,7 +88,7 @@ class RootModule:
 
     @property
     def is_readable(self) -> bool:
-        """Whether the module is in the repository. This can be false only with Terragrunt."""
+        """Whether the module is in the repository. Only Terragrunt can download a root module from elsewhere."""
         return True
 
     def variable(self, name: str) -> Value:
@@ -155,11 +156,7 @@ class RootModule:
 
     @property
     def state(self) -> str | None:
-        """The name by which other units refer to this state, which is normally `backend_state`.
-
-        `nyl discover` overrides it with a name such as `Terragrunt unit live/app`, because Terragrunt's `dependency`
-        blocks refer to a directory.
-        """
+        """The name by which other units refer to this state. Terragrunt's `dependency` blocks use a directory."""
         return self.backend_state
 
     @property
@@ -173,20 +170,23 @@ class RootModule:
         return self.state is not None and CLONE in self.state
 
     def ignored_paths(self, worktree: Path) -> list[str]:
-        """Return the paths that the modules read, but that Git ignores and no `spec.prepare` provides."""
+        """Return the paths that the modules read, but that Git ignores, such as a Lambda function's `build/`.
+
+        They are missing from nyl's clean checkout, unless the unit has a `spec.prepare` command, which may build them.
+        """
         from nyl.units.terraform.analysis.ignored_paths import ignored_paths
 
         if "prepare" in self._spec:
             return []
         if not self.module.files:
-            # Terragrunt's `source` has no committed files. Count the directory as read, to report it if Git ignores it.
+            # Git may ignore the module itself, as with a generated Terragrunt `source`. Add it to the paths to check.
             self._file_reads.needed.add(self.module.directory)
         scopes = _scope_tree(self._scope, only_instantiated=True)
         blocks = [(scope, each) for scope in scopes for each in scope.module.blocks if _may_have_instances(scope, each)]
         return ignored_paths(blocks, self._file_reads, worktree)
 
     def unprepared_archives(self) -> Iterator[Location]:
-        """Yield the `archive_file` blocks that pack a directory, unless the unit has a `spec.prepare`."""
+        """Yield the `archive_file` blocks that pack a directory, whose built files are missing without `prepare`."""
         if "prepare" in self._spec:
             return
         for scope in _scope_tree(self._scope, only_instantiated=True):
@@ -219,7 +219,8 @@ class RootModule:
         if not (is_known(backend) and is_known(workspace) and isinstance(settings, Mapping)):
             return None
         if backend == "local":
-            path = self._file_reads.absolute(_local_path(settings, workspace))
+            path = self._file_reads.absolute(_local_state_file(settings, workspace))
+            # `state_name` requires a leading slash, which a path that starts with `CLONE` lacks.
             name = state_name(backend, {"path": posixpath.join("/", path)}) if is_known(path) else None
         else:
             name = state_name(backend, settings, workspace)
@@ -244,8 +245,7 @@ def _may_have_instances(scope: Scope, block: HclBlock) -> bool:
     return scope.attribute(block, "count") != 0 and scope.attribute(block, "for_each") not in ({}, [])
 
 
-def _local_path(settings: Mapping[str, Any], workspace: str) -> str:
-    """Return the path of the `local` backend's state file."""
+def _local_state_file(settings: Mapping[str, Any], workspace: str) -> str:
     if workspace == "default":
         return text(settings.get("path", "terraform.tfstate"))
     return f"{text(settings.get('workspace_dir', 'terraform.tfstate.d'))}/{workspace}/terraform.tfstate"

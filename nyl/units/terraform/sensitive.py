@@ -131,7 +131,7 @@ def _register_masks(workdir: Workdir, values: Iterable[Any], in_terraform_data: 
     coincidental = {text for text in secrets if _may_occur_by_chance(text, source)}
     display_only |= coincidental
     secrets -= coincidental
-    if not isinstance(context, UnitContext):
+    if not isinstance(context, UnitContext):  # Another context, such as a test double, offers only `mask`.
         for text in display_only | secrets:
             context.mask(text)
         return

@@ -78,18 +78,33 @@ def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAU
     if backend == "local":
         path = local_state_path(values, workspace)
         return f"Terraform state {path}" if posixpath.isabs(path) else None
-    if backend == "s3":  # The workspace becomes part of the key.
-        prefix = values.pop("workspace_key_prefix")
-        if workspace != DEFAULT_WORKSPACE:
-            values["key"] = posixpath.normpath(f"{prefix}/{workspace}/{values['key']}").lstrip("/")
-            workspace = DEFAULT_WORKSPACE
-    elif backend in ("cloud", "remote"):  # Both are named `cloud`, with the workspace's full name on the server.
-        fixed_workspace = values.pop("workspaces.name")
-        prefix = values.pop("workspaces.prefix", "")
-        if not fixed_workspace and workspace == DEFAULT_WORKSPACE:  # tags or a prefix select several workspaces
-            return None
-        backend = "cloud"
-        workspace = fixed_workspace or prefix + workspace
+    if backend == "s3":
+        return _s3_state_name(values, defaults, workspace)
+    if backend in ("cloud", "remote"):
+        return _cloud_state_name(values, defaults, workspace)
+    return _format_name(backend, values, defaults, workspace)
+
+
+def _s3_state_name(values: Mapping[str, str], defaults: Mapping[str, Any], workspace: str) -> str:
+    """Name a state on S3, where the workspace is part of the key."""
+    location = dict(values)
+    prefix = location.pop("workspace_key_prefix")
+    if workspace != DEFAULT_WORKSPACE:
+        location["key"] = posixpath.normpath(f"{prefix}/{workspace}/{values['key']}").lstrip("/")
+    return _format_name("s3", location, defaults, DEFAULT_WORKSPACE)
+
+
+def _cloud_state_name(values: Mapping[str, str], defaults: Mapping[str, Any], workspace: str) -> str | None:
+    """Name a state of the `cloud` or `remote` backend after its workspace's full name on the server."""
+    location = dict(values)
+    fixed_workspace = location.pop("workspaces.name")
+    prefix = location.pop("workspaces.prefix", "")
+    if not fixed_workspace and workspace == DEFAULT_WORKSPACE:  # tags or a prefix select several workspaces
+        return None
+    return _format_name("cloud", location, defaults, fixed_workspace or prefix + workspace)
+
+
+def _format_name(backend: str, values: Mapping[str, str], defaults: Mapping[str, Any], workspace: str) -> str:
     parts = [f"{name}={_without_credentials(name, value)}" for name, value in values.items() if value != defaults[name]]
     if workspace != DEFAULT_WORKSPACE:
         parts.append(f"workspace={workspace}")
@@ -97,7 +112,10 @@ def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAU
 
 
 def state_location(backend: Backend, variables: Mapping[str, str]) -> Mapping[str, Any]:
-    """Return the settings that locate a state, completed from environment variables. They may contain credentials."""
+    """Return the settings that locate a state, to test whether a variable changes them. They may contain credentials.
+
+    PostgreSQL's defaults are included, so that `PGPORT=5432` makes no difference.
+    """
     from_variables = settings_from_variables(backend.type, variables, variables.get)
     non_empty = {name: value for name, value in from_variables.items() if value}
     settings = {**_POSTGRES_DEFAULTS, **non_empty, **backend.settings}
@@ -111,7 +129,7 @@ def required_settings(backend: str) -> list[str]:
 
 def declared_state(program: str, spec: Mapping[str, Any], source: ClaimSource) -> tuple[str] | None:
     """Return the name of a unit's state as its only claim, or None if the name depends on run-time values."""
-    if spec.get("terragrunt"):
+    if spec.get("terragrunt"):  # Terragrunt configures the backend when it runs.
         return None
     block = read_module(*source.paths[SOURCE], program).backend if SOURCE in source.paths else None
     backend = block.name if block else spec.get("backendType")
@@ -146,7 +164,7 @@ def _normalized_location(
     values = {name: _nested_setting(settings, name) or default for name, default in defaults.items()}
     if backend == "pg" and isinstance(values["conn_str"], str):
         values["conn_str"] = _complete_connection(values["conn_str"], settings)
-    return values | _s3_settings(settings) if backend == "s3" else values
+    return (values | _s3_settings(settings)) if backend == "s3" else values
 
 
 def _nested_setting(settings: Any, name: str) -> Any:
@@ -171,25 +189,33 @@ def _complete_connection(text: str, settings: Mapping[str, Any]) -> str | None:
     The URL `postgres:///app` can become `postgres://db:5432/app`, and the keyword form `dbname=app` can become
     `dbname=app host=db port=5432`. Return None if an added value is unknown until run time.
     """
-    url = _POSTGRES_URL.fullmatch(text)
-    if url is None:
-        in_text = {name: value.strip("'") for name, value in _POSTGRES_KEYWORD.findall(text)}
-    else:
-        scheme, login, server, database, query = url.groups("")
-        host = re.sub(r":\d*$", "", server)
-        port = "".join(re.findall(r":(\d+)$", server))
-        in_text = {"host": host, "port": port, "dbname": database, "user": unquote(login.partition(":")[0])}
-        in_text |= parse_qsl(query.removeprefix("?"))
-    # PostgreSQL uses the database that is named after the user, unless another one is set.
-    defaults = {**settings, "dbname": settings.get("dbname") or in_text.get("user") or settings.get("user")}
-    missing = [name for name in ("host", "port", "dbname") if not in_text.get(name)]
-    added = {name: defaults[name] for name in missing if defaults.get(name)}
-    if not all(isinstance(value, str) for value in added.values()):
+    if url := _POSTGRES_URL.fullmatch(text):
+        return _complete_url(url, settings)
+    present = {name: value.strip("'") for name, value in _POSTGRES_KEYWORD.findall(text)}
+    added = _connection_values_to_add(present, settings)
+    return None if added is None else " ".join([text, *(f"{name}={value}" for name, value in added.items())])
+
+
+def _complete_url(url: re.Match[str], settings: Mapping[str, Any]) -> str | None:
+    scheme, login, server, database, query = url.groups("")
+    host = re.sub(r":\d*$", "", server)
+    port = "".join(re.findall(r":(\d+)$", server))
+    present = {"host": host, "port": port, "dbname": database, "user": unquote(login.partition(":")[0])}
+    added = _connection_values_to_add(present | dict(parse_qsl(query.removeprefix("?"))), settings)
+    if added is None:
         return None
-    if url is None:
-        return " ".join([text, *(f"{name}={value}" for name, value in added.items())])
+    if not added:
+        return url.string
     server = added.get("host", "") + server + (f":{added['port']}" if "port" in added else "")
-    return f"{scheme}{server}/{added.get('dbname', database)}{query}" if added else text
+    return f"{scheme}{server}/{added.get('dbname', database)}{query}"  # A state's name never includes the login.
+
+
+def _connection_values_to_add(present: Mapping[str, str], settings: Mapping[str, Any]) -> dict[str, str] | None:
+    # PostgreSQL uses the database that is named after the user, unless another one is set.
+    available = {**settings, "dbname": settings.get("dbname") or present.get("user") or settings.get("user")}
+    missing = [name for name in ("host", "port", "dbname") if not present.get(name)]
+    added = {name: available[name] for name in missing if available.get(name)}
+    return added if all(isinstance(value, str) for value in added.values()) else None
 
 
 def _s3_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -247,9 +273,8 @@ def settings_from_variables(backend: str, listed: Collection[str], value_of: Cal
 
 
 def _variables_by_setting(backend: str) -> dict[str, str]:
-    """Return the environment variables that complete a backend's location, by setting."""
     prefix = _VARIABLE_PREFIX.get(backend)
     if not prefix:
         return {}
     variables = {name: prefix + name.upper() for name in STATE_LOCATION[backend] if "." not in name}
-    return variables | _POSTGRES_VARIABLES if backend == "pg" else variables
+    return (variables | _POSTGRES_VARIABLES) if backend == "pg" else variables

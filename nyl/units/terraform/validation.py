@@ -56,7 +56,7 @@ def diagnose_failure(
     The backend usually fails first and hides all other errors, so this validates the module without it. `has_module` is
     true if the plan got as far as `init`. An error that nyl itself raised after that point needs no validation.
     """
-    failed = error.without_effect  # the outcome of an operation that changed no resources
+    failed = error.as_failure  # the outcome of an operation that changed no resources
     if failed.category is not FailureCategory.EXECUTION:
         return failed
     is_rejected_by_nyl = error.exit_code is None  # one of nyl's checks failed, and not a command
@@ -72,7 +72,7 @@ def module_error(
 
     `awaits_producer` means that a unit on which this one depends has not run yet.
     """
-    preparation = Preparation(Purpose.VALIDATE, before_init=mask_variables)  # hides sensitive values in the output
+    preparation = Preparation(Purpose.VALIDATE, on_module_ready=mask_variables)  # hides sensitive values in the output
     # A producer or a Terragrunt hook may still build a missing file before `plan`.
     may_lack_files = awaits_producer or bool(unit.spec.get("terragrunt"))
     cannot_validate = (TerraformError, OSError, ValueError, KeyError)
@@ -107,7 +107,7 @@ def _init_error(workdir: Workdir) -> Failed | None:
             if result.exit_code != 0:
                 raise workdir.failed("init", result)  # raised here so that the cache discards incomplete downloads
     except TerraformError as error:
-        failed = error.without_effect
+        failed = error.as_failure
         unwrapped = " ".join(failed.detail.split())
         if _INIT_ERRORS.search(unwrapped):
             return replace(failed, category=FailureCategory.START)
@@ -119,7 +119,7 @@ def _validation_error(workdir: Workdir, *, may_lack_files: bool) -> Failed | Non
         has_run_tool = bool(session.variables)  # the environment that Terragrunt passed to Terraform or OpenTofu
         if not has_run_tool:
             return None  # Terragrunt failed before it ran the tool, so the module lacks its generated files.
-        workdir = replace(workdir, folder=session.folder)
+        workdir = replace(workdir, folder=session.tool_directory)
         mask_variables(workdir)
     # If `init` failed, `validate` still reports the errors that it finds while it loads the module.
     diagnostics = json.loads(workdir.read("validate", "-json").stdout)["diagnostics"]

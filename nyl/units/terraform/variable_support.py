@@ -31,10 +31,11 @@ _EPHEMERAL_SINCE = {"terraform": (1, 10), "tofu": (1, 11)}
 def var_command(
     program: str, arguments: tuple[str, ...], texts: Iterable[bytes], version: Callable[[], str]
 ) -> tuple[str, ...]:
-    """Return the command in `arguments`, such as `("state", "mv")`, if it accepts `-var-file`, or else `()`.
+    """Return the command in `arguments`, such as `("state", "mv")`, if it accepts and needs `-var-file`, or `()`.
 
     `texts` are the root module's files. `version` may start a process, so it is only called when needed.
     """
+    # Terraform needs variables to load a module only if one of them is `const`.
     evaluates_early = program == "tofu" or any(_CONST_ATTRIBUTE.search(text) for text in texts)
     since = _ACCEPT_VAR_FILE_SINCE[program] if evaluates_early else {}
     for words in (arguments[:2], arguments[:1]):

@@ -6,6 +6,8 @@
 
 After `run` or `read`, check the exit code, and raise `workdir.failed(...)` if it is unexpected. `read_all` and
 `read_json` do that themselves. "The tool" is Terraform or OpenTofu, which Terragrunt may wrap.
+
+A plan must not create a missing workspace, so it uses an empty local state instead, the *scratch state*.
 """
 
 import json
@@ -42,7 +44,7 @@ if TYPE_CHECKING:
 _SELECTED_WORKSPACE = "environment"
 """The file in the data directory that `workspace select` writes, as in a Terragrunt hook."""
 REAL_BACKEND_RECORD = "real-backend.json"
-"""Where `BACKEND_RECORD`, the backend settings that `init` saved, is moved while `workspace_exists` is False."""
+"""Where the backend settings that `init` saved are moved while the scratch state is in use."""
 _PREAMBLE = "encountered problems during initiali"
 """Part of a generic error that precedes the specific ones."""
 _PLAIN_ERROR = re.compile(r"Error [a-z]|Failed to ")
@@ -70,8 +72,13 @@ class Workdir(Struct, frozen=True, dict=True):
     var_files: tuple[Path, ...]
     """In increasing order of precedence, with `spec.variables` last."""
     workspace_exists: bool = True
-    """Whether the backend has the workspace's state. If not, commands use an empty local one, the scratch state."""
+    """Whether the backend has the workspace's state. If not, commands use the scratch state."""
     terragrunt: "TerragruntSession | None" = None
+
+    @property
+    def lacks_state(self) -> bool:
+        """Whether the workspace or its state is missing from the backend."""
+        return not self.workspace_exists
 
     @property
     def environment(self) -> dict[str, str]:
@@ -94,7 +101,7 @@ class Workdir(Struct, frozen=True, dict=True):
         return read_backend(self.data / (BACKEND_RECORD if self.workspace_exists else REAL_BACKEND_RECORD))
 
     @property
-    def initialized_by(self) -> str | None:
+    def init_version(self) -> str | None:
         """The version that ran `init`, if it recorded one. OpenTofu does not."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             version = json.loads((self.data / BACKEND_RECORD).read_bytes())["terraform_version"]
@@ -104,7 +111,7 @@ class Workdir(Struct, frozen=True, dict=True):
     @cached_property
     def version(self) -> str:
         """The tool's version in this directory. Raises TerraformError."""
-        known = self.binary.version or self.initialized_by or planned_by(self.plan_file)
+        known = self.binary.version or self.init_version or planned_by(self.plan_file)
         return known or query_version(self.binary, self.unit, self.context, self.folder)
 
     @cached_property
@@ -121,9 +128,9 @@ class Workdir(Struct, frozen=True, dict=True):
     @property
     def plan_file(self) -> Path:
         """The path at which plans are saved."""
-        return self.place("plan")
+        return self.temporary_path("plan")
 
-    def place(self, name: str) -> Path:
+    def temporary_path(self, name: str) -> Path:
         """Return a path in the unit's temporary directory."""
         return self.context.temporary / name
 
@@ -280,7 +287,7 @@ def backend_options(workdir: Workdir, settings: Mapping[str, Any]) -> tuple[str,
     """Write backend settings to a private file, and return the options of `init` that pass it."""
     if not settings:
         return ()
-    file = workdir.place("backend.json")
+    file = workdir.temporary_path("backend.json")
     write_private_json(file, settings)
     return (_backend_file_option(workdir, file),)
 

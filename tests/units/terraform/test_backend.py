@@ -10,7 +10,7 @@ import pytest
 
 from nyl.units.outcomes import Failed, Removed
 from nyl.units.terraform.error import TerraformError
-from nyl.units.terraform.initialization import prepared
+from nyl.units.terraform.initialization import prepare_and_keep
 from nyl.units.terraform.plugin_cache import cache_variables, lock_plugin_cache, plugin_cache_for_init
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, Module
@@ -45,7 +45,7 @@ def pet(either: Module, mirror: Path) -> Module:
 
 
 def write_lock_file(module: Module) -> None:
-    prepared(module.driver.program, module.unit, module.context)
+    prepare_and_keep(module.driver.program, module.unit, module.context)
 
 
 def cached(module: Module) -> dict[Path, int]:

@@ -11,7 +11,7 @@ import pytest
 from nyl.units.outcomes import Failed, Succeeded
 from nyl.units.terraform.changes import JSON_HOOKS, Change, PlanUnreadable, read_plan
 from nyl.units.terraform.error import TerraformError
-from nyl.units.terraform.initialization import prepared
+from nyl.units.terraform.initialization import prepare_and_keep
 from nyl.units.terraform.module_declarations import ModuleDeclarations, cache_declarations, cached_declarations
 from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module
 
@@ -378,7 +378,7 @@ def test_a_program_that_is_another_version_in_this_directory_is_queried_and_does
 ) -> None:
     module.context.shared = tmp_path / "shared"
     module.spec["version"] = module.version
-    workdir = prepared("terraform", module.unit, module.context)
+    workdir = prepare_and_keep("terraform", module.unit, module.context)
     cache_declarations(workdir, ModuleDeclarations({}, frozenset(), module.version))
     assert cached_declarations(workdir) == ModuleDeclarations({}, frozenset(), module.version)
     initialised = workdir.data / "terraform.tfstate"

@@ -18,7 +18,7 @@ import pytest
 
 from nyl.units.terraform.checksums import package_checksum, read_lock_file
 from nyl.units.terraform.error import TerraformError
-from nyl.units.terraform.initialization import prepared
+from nyl.units.terraform.initialization import prepare_and_keep
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, Module
 
@@ -59,7 +59,7 @@ class NetworkMirror(ThreadingHTTPServer):
         lock = f'provider "example.com/a/random" {{\n  version = "1.0.0"\n  hashes = {json.dumps(checksums)}\n}}\n'
         file = module.write(lock, "infra/db/.terraform.lock.hcl")
         module.admit(TF_CLI_CONFIG_FILE=str(self.root / "rc"), SSL_CERT_FILE=str(self.root / "certificate"))
-        workdir = prepared(program, module.unit, module.context)
+        workdir = prepare_and_keep(program, module.unit, module.context)
         assert read_lock_file(file)[0].checksums >= set(checksums)
         assert "Error" not in module.text
         return next(workdir.data.glob("providers/*/*/*/*/*/"))

@@ -42,7 +42,7 @@ def test_a_failed_apply_records_whether_it_may_have_changed_resources(tmp_path, 
     with pytest.raises(TerraformError) as raised:
         run_apply(workdir, SavedPlan(workdir.plan_file, is_empty=False), "1.11.5")
 
-    assert raised.value.with_effect.started is started
+    assert raised.value.as_outcome.started is started
 
 
 CREATED = {"type": "apply_complete", "@message": "Complete [id=box-4711]", "hook": BOX | {"id_value": "box-4711"}}
@@ -64,7 +64,7 @@ def failed_apply(tmp_path, messages, rejected_state=None, ending="exit 1", shown
     workdir = Workdir(unit({}), bench.context, Binary("tofu", tofu), bench.checkout, bench.temporary, {}, ())
     with pytest.raises(TerraformError) as raised:
         run_apply(workdir, SavedPlan(workdir.plan_file, is_empty=False, **plan), "1.11.5")
-    return raised.value.with_effect
+    return raised.value.as_outcome
 
 
 @pytest.mark.parametrize(

@@ -135,6 +135,6 @@ def test_a_plans_wrapped_errors_have_no_objects(tmp_path, width):
     bench = Bench(tmp_path)
     with pytest.raises(TerraformError) as raised:
         make_plan(replaying(bench, file, 1, stream=2))
-    for text in (bench.text, raised.value.without_effect.detail):
+    for text in (bench.text, raised.value.as_failure.detail):
         assert "canary" not in text
         assert text.count(HIDDEN) == 3

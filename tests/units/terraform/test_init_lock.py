@@ -89,8 +89,8 @@ def test_waiting_ends_with_the_units_time(tmp_path: Path) -> None:
         lock_cache_directory(tmp_path, late),
     ):
         pytest.fail("two at a time")
-    assert isinstance(caught.value.with_effect, Uncertain)
-    assert isinstance(caught.value.without_effect, Failed)
+    assert isinstance(caught.value.as_outcome, Uncertain)
+    assert isinstance(caught.value.as_failure, Failed)
 
 
 def test_waiting_ends_when_the_run_is_cancelled(tmp_path: Path) -> None:

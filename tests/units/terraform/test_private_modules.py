@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.units.terraform.error import TerraformError
-from nyl.units.terraform.initialization import prepared
+from nyl.units.terraform.initialization import prepare_and_keep
 from tests.support.environment import clean_environment
 from tests.support.process.processes import run_git
 from tests.support.servers import http_git
@@ -24,9 +24,9 @@ def test_a_private_module_needs_the_units_credentials(module, tmp_path):
     with http_git.serve(repository.parent, environ, http_git.basic("user", "password")) as server:
         module.admit(GIT_CONFIG_KEY_0=f"url.{server.address}/.insteadOf")
         with pytest.raises(TerraformError, match="Failed to download module"):
-            prepared("terraform", module.unit, module.context)
+            prepare_and_keep("terraform", module.unit, module.context)
 
         module.admit(GIT_CONFIG_KEY_0=f"url.{server.address.replace('://', '://user:password@')}/.insteadOf")
-        workdir = prepared("terraform", module.unit, module.context)
+        workdir = prepare_and_keep("terraform", module.unit, module.context)
 
     assert [file.read_text() for file in workdir.data.rglob("main.tf")] == ["# private"]

@@ -11,7 +11,7 @@ from nyl.core.masking import Masker
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.terraform.driver import OpenTofuDriver
 from nyl.units.terraform.error import TerraformError
-from nyl.units.terraform.initialization import prepared
+from nyl.units.terraform.initialization import prepare_and_keep
 from nyl.units.terraform.ownership import read_state
 from nyl.units.terraform.plans import make_plan
 from tests.support import tools
@@ -195,7 +195,7 @@ def test_an_interrupted_plan_shows_its_errors_or_how_to_get_them(
 def test_the_error_of_an_unreadable_state_is_reported(remote: Module) -> None:
     remote.write(HTTP + 'resource "random_id" "id" {\n  byte_length = 1\n}\n')
     tools.providers()
-    workdir = prepared(remote.driver.program, remote.unit, remote.context)
+    workdir = prepare_and_keep(remote.driver.program, remote.unit, remote.context)
     shutil.rmtree(workdir.data / "providers")
     with pytest.raises(TerraformError, match="state pull exited with code 1: Required plugins are not installed"):
         read_state(workdir)
@@ -204,7 +204,7 @@ def test_the_error_of_an_unreadable_state_is_reported(remote: Module) -> None:
 def test_the_kept_text_equals_that_of_show(either: Module) -> None:
     either.write((either.checkout / "infra/db/main.tf").read_text() + WARNS)
     either.spec["variables"] = {"size": "one\n\nWarning: two\n"}
-    workdir = prepared(either.driver.program, either.unit, either.context)
+    workdir = prepare_and_keep(either.driver.program, either.unit, either.context)
     plan = make_plan(workdir)
     assert plan.warnings
     assert plan.printed == workdir.read_all("show", "-no-color", str(plan.file))

@@ -77,7 +77,7 @@ def _deployment(
     effects = StepEffects(directory, names_by_file, shell_variables)
     workflow_name = project.get("workflow")
     workflow = checked_mapping(workflows.get(workflow_name or "default"))
-    for phase, default_steps in (("plan", ["init", "plan"]), ("apply", [])):  # `apply` passes nothing.
+    for phase, default_steps in (("plan", ["init", "plan"]), ("apply", [])):  # A default apply has no options.
         for step in checked_list(checked_mapping(workflow.get(phase)).get("steps")) or default_steps:
             effects.add_step(step)
     workspace = effects.selected_workspace or project_workspace
@@ -114,7 +114,7 @@ def _problems(
         steps = "; ".join(dict.fromkeys(effects.unknown)).replace(REPOSITORY_ROOT, "")
         yield question(f"What does the unit need in place of this part of the Atlantis workflow: {steps}?", fix)
     workspace = effects.selected_workspace or effects.shell_variables["WORKSPACE"]
-    # With only `run: terraform plan`, nothing selects the project's workspace, so the state may be in `default`.
+    # The built-in `plan` step selects the workspace. `run: terraform plan` does not, so the state may be in `default`.
     is_never_selected = effects.selected_workspace is None and workspace != "default"
     if not _VALID_WORKSPACE.fullmatch(workspace) or is_never_selected:
         text = f"Is the state in the workspace {workspace}? The Atlantis workflow does not select it by that name."

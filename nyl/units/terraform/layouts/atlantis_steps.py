@@ -18,7 +18,7 @@ _SHELL_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))")  # `${NAME}` or `$NAME`
 _ALLOWED_ENV_NAME = re.compile(r"(?!NYL_|TF_(?!VAR_))[A-Za-z_]\w*")  # no `NYL_*` or `TF_*`, except `TF_VAR_*`
 _TERRAFORM_PROGRAM = re.compile(r"(terraform|tofu)[\d.]*")  # such as `terraform1.5.7`
 REPOSITORY_ROOT = "/\0"
-"""Stands for the repository's unknown path on the Atlantis server, with which `$DIR` starts. No real path has a NUL."""
+"""Stands for the repository's unknown path on the Atlantis server. No real path has a NUL."""
 
 # A unit does not have to reproduce these programs, Terraform subcommands, and options of `init` and `plan`.
 _READ_ONLY_PROGRAMS = {
@@ -44,7 +44,7 @@ class StepEffects:
     names_by_file: Mapping[str, frozenset[str]]
     """The repository's variable and backend files, with the names that each sets: `{"app/a.tfvars": {"region"}}`."""
     shell_variables: dict[str, str]
-    """The values with which `$NAME` is expanded in commands."""
+    """The values of `$NAME` in commands. The caller supplies `WORKSPACE`, and `DIR`, a path under `REPOSITORY_ROOT`."""
     selected_workspace: str | None = None
     var_files: list[str] = field(default_factory=list)
     backend_files: list[str] = field(default_factory=list)

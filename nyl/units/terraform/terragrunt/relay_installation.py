@@ -33,7 +33,8 @@ def install_python(command: Path) -> None:
         command.symlink_to(python)
         return
     # A moved Python needs LD_LIBRARY_PATH. The script saves the unit's value, which the relay restores.
-    # Unlike sh, Bash keeps variables with a hyphen in their name. With -p, it ignores BASH_ENV.
+    # `${X+=$X}` gives `=VALUE` if X is set and nothing otherwise, which tells an empty value from an unset one.
+    # Unlike sh, Bash keeps variables with a hyphen, such as `TF_VAR_my-name`. With -p, it ignores BASH_ENV.
     script = (
         f"#!{bash} -p\n"
         f'export {relay.UNIT_LIBRARY_PATH}="${{LD_LIBRARY_PATH+=$LD_LIBRARY_PATH}}"\n'

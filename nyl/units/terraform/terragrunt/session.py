@@ -52,9 +52,10 @@ from nyl.units.terraform_arguments import STOPPING, options_in
 
 _TERRAGRUNT_VARIABLES = {
     **dict.fromkeys(("TG_NON_INTERACTIVE", "TG_NO_COLOR", "TG_NO_TIPS", "TG_TF_FORWARD_STDOUT"), "true"),
-    # A retry would apply a saved plan twice. nyl manages the provider cache, and records the dependencies' outputs.
-    **dict.fromkeys(("TG_NO_AUTO_RETRY", "TG_NO_AUTO_PROVIDER_CACHE_DIR"), "true"),
-    "TG_NO_DEPENDENCY_FETCH_OUTPUT_FROM_STATE": "true",
+    "TG_NO_AUTO_RETRY": "true",  # A retry would apply a saved plan twice.
+    "TG_NO_AUTO_PROVIDER_CACHE_DIR": "true",  # nyl manages the provider cache.
+    "TG_NO_DEPENDENCY_FETCH_OUTPUT_FROM_STATE": "true",  # The relay must see the dependencies' outputs to record them.
+    # Do not run other units, create the backend's storage, start a provider cache server or download `source` again.
     **dict.fromkeys(("TG_ALL", "TG_GRAPH", "TG_BACKEND_BOOTSTRAP", "TG_PROVIDER_CACHE", "TG_SOURCE_UPDATE"), "false"),
     "TG_LOG_CUSTOM_FORMAT": "%msg",
 }
@@ -66,14 +67,14 @@ _EXCLUSION_FIXES = {
 }
 _SUMMARY = re.compile(r"(\d+ )?errors? occurred:|\w+ invocation failed in ")
 """The start of the text in which Terragrunt repeats the errors."""
-_Run = Callable[[NativeCommand], ToolResult]
-"""Starts a process and waits for its result."""
+_RunProcess = Callable[[NativeCommand], ToolResult]
 _Call = Mapping[str, Any]
 """The relay's record of a call of the tool, with its `directory`, `arguments` and environment (`variables`).
 
 `status` is the tool's exit code, or None if it did not finish. `unplanned` lists the settings that differ between an
 apply and its plan. If there are any, the relay does not start the tool.
 """
+_Recorded = tuple[ToolResult, _Call | None]
 
 
 class TerragruntSession:
@@ -87,19 +88,19 @@ class TerragruntSession:
     def __init__(self, unit: ResolvedUnit, context: ExecutionContext, binary: Binary, directory: Path) -> None:
         self._context = context
         self._binary = binary
-        self._directory = directory
+        self._unit_directory = directory
         self._root = checkout_root(context)
         self._relay_directory = context.temporary / "terragrunt"
         self.config = read_config(unit.spec, context)
         if not (self._root / self.config.path).is_file():
             message = "the directory in spec.source.path contains no terragrunt.hcl"
-            if "prepare" in unit.spec:
+            if "prepare" in unit.spec:  # That command may be `terragrunt stack generate`.
                 message += "; if a terragrunt.stack.hcl generated it, restore its block there or remove the unit"
             raise TerraformError(message, FailureCategory.START)
         for problem, fix in (*spec_problems(unit.spec), *config_problems(self.config, binary.program)):
             raise TerraformError(f"{problem}; {fix}", FailureCategory.START)  # only the first is reported
         self._terragrunt = find_terragrunt(context, directory)
-        self.folder = directory
+        self.tool_directory = directory
         """The directory in which Terragrunt last ran the tool, which can be a copy of the module in its cache."""
         self.variables: Mapping[str, str] = {}
         """The environment of that call, with the unit's inputs."""
@@ -109,36 +110,33 @@ class TerragruntSession:
         self._terragrunt_failed = False
         """Whether the last command failed in Terragrunt or a hook, and not in the tool."""
         self._relay = self._relay_directory / binary.program
-        # Unlike options, environment variables would also reach a Terragrunt that a hook or provisioner runs.
+        # Pass these as options, because a Terragrunt that a hook or provisioner runs would inherit variables.
         paths = {"tf-path": self._relay, "working-dir": directory, "download-dir": directory / relay.CACHE}
         self._options = [f"--{name}={path}" for name, path in paths.items()]
         self.mocks = MockFiles(self.config, self._root, context)
-        self._install_relay()
+        for stale in (self._relay_directory, directory / relay.CACHE):
+            if os.path.lexists(stale):
+                remove(stale)
+        install_relay(self._relay, self._relay_directory / "bin")
 
-    def run(self, arguments: Sequence[str], variables: Mapping[str, str], run: _Run) -> ToolResult:
+    def run(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> ToolResult:
         """Run `init`, `plan` or `apply`, and return the tool's exit code unless Terragrunt or a hook failed.
 
-        `variables` are environment variables, and the callback `run` starts the process. Raises TerraformError if
-        Terragrunt skipped the tool, changed the plan's mode, or used settings that do not match the previous command's.
+        `variables` are environment variables. Raises TerraformError if Terragrunt skipped the tool, changed the plan's
+        mode, or used settings that do not match the previous command's.
         """
         tool_command, *options = arguments
         if tool_command == "plan":
             self._has_destroy_plan = "-destroy" in options
-        elif tool_command == "apply":
-            # Pass the plan's inputs again. Terragrunt keeps them, so one such as `timestamp()` still matches the plan.
-            planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
-            variables = {**variables, **planned_inputs}
         # In a teardown, Terragrunt runs the hooks and checks of `destroy`, while the tool applies the saved plan.
         terragrunt_command = "destroy" if tool_command == "apply" and self._has_destroy_plan else tool_command
-        previous_workspace = self._workspace
-        relay_settings = {"saved_plan": self._saved_plan_settings()} if tool_command == "apply" else {}
-        invocation = self._invocation([terragrunt_command, *options], variables, tool_command, **relay_settings)
-        result, call = self._run_recorded(run, invocation)
-        failed_before_init = tool_command == "init" and call is None and result.exit_code == 1
-        if failed_before_init and self._dependency_outputs():
-            # A dependency may lack outputs, and its `mock_outputs` are often allowed only for `plan`. So request
-            # `plan`: Terragrunt runs `init` automatically, and `tool_command=None` makes the relay skip the plan.
-            result, call = self._run_recorded(run, self._invocation(["plan"], variables, tool_command=None))
+        previous_workspace = self._workspace  # Running the command replaces `self.variables`, which select it.
+        if tool_command == "init":
+            result, call = self._run_init(arguments, variables, run_process)
+        elif tool_command == "apply":
+            result, call = self._run_apply([terragrunt_command, *options], variables, run_process)
+        else:
+            result, call = self._run_recorded(run_process, self._invocation(arguments, variables, tool_command))
 
         if result.exit_code is None or result.timed_out or result.cancelled:
             return result
@@ -155,6 +153,26 @@ class TerragruntSession:
         if tool_command == "plan" and self._workspace != previous_workspace:
             raise _before_any_effect(f"`init` and `plan` use different workspaces; {SAME_WORKSPACE}")
         return self._tool_result(tool_command, options, result, call)
+
+    def _run_init(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
+        result, call = self._run_recorded(run_process, self._invocation(arguments, variables, "init"))
+        failed_before_tool = call is None and result.exit_code == 1
+        if failed_before_tool and self._dependency_outputs():
+            # Terragrunt has read a dependency, which may lack an output. Its `mock_outputs` are often allowed only for
+            # `plan`, so request that. Terragrunt runs `init` first, and `tool_command=None` skips the plan itself.
+            return self._run_recorded(run_process, self._invocation(["plan"], variables, tool_command=None))
+        return result, call
+
+    def _run_apply(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
+        # Pass the plan's inputs again. Terragrunt keeps them, so one such as `timestamp()` still matches the plan.
+        planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
+        comparison = {  # how the relay compares the apply with its plan
+            "is_teardown": self._has_destroy_plan,
+            "shared": shared_variables(self.config),  # may differ, such as a token that is new for each command
+            "options": STOPPING,  # the options that the apply must not add, such as -target
+        }
+        invocation = self._invocation(arguments, {**variables, **planned_inputs}, "apply", saved_plan=comparison)
+        return self._run_recorded(run_process, invocation)
 
     def _tool_result(self, command: str, options: Sequence[str], result: ToolResult, call: _Call | None) -> ToolResult:
         """Put the tool's exit code into Terragrunt's `result`. After a plan, also set `var_options`."""
@@ -176,7 +194,7 @@ class TerragruntSession:
         """
         if not (self.config.blocks("exclude") or self.config.unread):  # a file that nyl cannot read may have a block
             return
-        if evaluate_exclusion(self._terragrunt, self._context, self._directory, command):
+        if evaluate_exclusion(self._terragrunt, self._context, self._unit_directory, command):
             raise _before_any_effect(f"an `exclude` block skips `{command}`; {_EXCLUSION_FIXES[command]}")
 
     @property
@@ -191,7 +209,7 @@ class TerragruntSession:
 
     def _may_have_hook(self, kind: str, name: str) -> bool:
         hooks = self.config.blocks("terraform", kind)
-        commands = {command for _, get in hooks for command in strings(get("commands"))}
+        commands = {command for _, attribute in hooks for command in strings(attribute("commands"))}
         # A file that nyl cannot read may have a hook, and `ANY` is a command that nyl cannot evaluate.
         return bool(self.config.unread or commands & {name, ANY})
 
@@ -243,19 +261,6 @@ class TerragruntSession:
     def _workspace(self) -> str:
         return self.variables.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
 
-    def _saved_plan_settings(self) -> dict[str, Any]:
-        """Return the settings with which the relay compares an apply with its plan.
-
-        `shared` are the variables that may differ, and `options` are the options that must not be new, such as -target.
-        """
-        return {"is_teardown": self._has_destroy_plan, "shared": shared_variables(self.config), "options": STOPPING}
-
-    def _install_relay(self) -> None:
-        for stale in (self._relay_directory, self._directory / relay.CACHE):
-            if os.path.lexists(stale):
-                remove(stale)
-        install_relay(self._relay, self._relay_directory / "bin")
-
     def _invocation(
         self, arguments: Sequence[str], variables: Mapping[str, str], tool_command: str | None, **relay_settings: Any
     ) -> NativeCommand:
@@ -271,30 +276,23 @@ class TerragruntSession:
         expected = arguments[: 2 if tool_command == "init" else 1]
         relay_variables = {
             relay.SETTINGS: json.dumps({**paths, **relay_settings, "expected": expected, "command": tool_command}),
+            # `bin` has the Python interpreter that runs the relay.
             "PATH": f"{environment.get('PATH', os.defpath)}{os.pathsep}{self._relay_directory / 'bin'}",
             "TG_LOG_LEVEL": environment.get("TG_LOG_LEVEL", "error"),
         }
         init_options = [] if tool_command in (None, "init") else ["--no-auto-init"]
-        argv = [
-            str(self._relay),
-            relay.LAUNCH,
-            str(self._terragrunt),
-            "run",
-            *self._options,
-            *init_options,
-            "--",
-            *arguments,
-        ]
-        return NativeCommand(argv, {**variables, **_TERRAGRUNT_VARIABLES, **relay_variables}, self._directory)
+        terragrunt = [str(self._terragrunt), "run", *self._options, *init_options, "--", *arguments]
+        argv = [str(self._relay), relay.LAUNCH, *terragrunt]
+        return NativeCommand(argv, {**variables, **_TERRAGRUNT_VARIABLES, **relay_variables}, self._unit_directory)
 
-    def _run_recorded(self, run: _Run, invocation: NativeCommand) -> tuple[ToolResult, _Call | None]:
-        """Run Terragrunt, and return its result and the relay's record. That is None if it never called the tool."""
+    def _run_recorded(self, run_process: _RunProcess, invocation: NativeCommand) -> _Recorded:
+        """Run Terragrunt. If it calls the tool, return that call too, and update `tool_directory` and `variables`."""
         file = self._relay_directory / relay.CALL
         file.unlink(missing_ok=True)
-        result = run(invocation)
+        result = run_process(invocation)
         with suppress(OSError, ValueError):
             call = json.loads(file.read_bytes())
-            self.folder = Path(call["directory"])
+            self.tool_directory = Path(call["directory"])
             self.variables = call["variables"]
             return result, call
         return result, None
@@ -324,8 +322,7 @@ def _check_plan_mode(added: Sequence[str]) -> None:
     """Raise TerraformError if the arguments that Terragrunt has `added` to `plan` change its mode."""
     for option in ("destroy", "refresh-only"):
         matching = " ".join(word for word in added if word.lstrip("-").startswith(option))
-        is_enabled = options_in(matching).get(option)
-        if is_enabled:
+        if options_in(matching).get(option):
             raise TerraformError(f"`extra_arguments` adds -{option} to `plan`; remove it")
 
 

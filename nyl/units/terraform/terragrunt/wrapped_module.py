@@ -19,7 +19,7 @@ from nyl.units.terraform.root_module import RootModule
 
 
 class WrappedModule(RootModule):
-    """The module of the Terragrunt unit in `directory`.
+    """The module of the Terragrunt unit in `directory`. The other arguments are those of `RootModule`.
 
     `config` is `terragrunt.hcl` with its includes. `config.blocks("generate")` returns a pair `(location, get)` for
     each `generate` block, and `get("path")` evaluates that block's `path`. `config.blocks()` does so for whole files.
@@ -31,7 +31,7 @@ class WrappedModule(RootModule):
         directory: str,
         program: str,
         spec: Mapping[str, Any],
-        folder: str = "",
+        project_directory: str = "",
         project_tree: SourceTree | None = None,
     ) -> None:
         get_env = RootVariables(spec, var_files=()).environment  # looks up a variable in `spec.env`
@@ -41,7 +41,7 @@ class WrappedModule(RootModule):
         module_directory = tree.resolve(next(local_paths, directory)).path or directory
         # Terragrunt copies the unit's files, such as `terraform.tfvars`, into the module.
         self._unit_var_files = RootVariables({}, [(tree, path) for path in automatic_var_files(tree, directory)])
-        super().__init__(tree, module_directory, program, spec, folder, project_tree)
+        super().__init__(tree, module_directory, program, spec, project_directory, project_tree)
 
     @property
     def is_readable(self) -> bool:
@@ -61,7 +61,7 @@ class WrappedModule(RootModule):
         return super()._value(name, value)  # the module's own variable files, and the spec
 
     def is_assigned(self, name: str) -> bool:
-        """Also count a variable file next to `terragrunt.hcl`, but not `inputs`, which `TF_VAR_x` can override."""
+        """Return whether a variable file or the spec certainly sets a variable. `TF_VAR_x` can override `inputs`."""
         return super().is_assigned(name) or self._unit_var_files.is_assigned(name)
 
     @cached_property
