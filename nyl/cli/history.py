@@ -28,10 +28,7 @@ if TYPE_CHECKING:
     help="Show only the changes that affected this unit.",
 )
 @single_option(
-    "--limit",
-    type=click.IntRange(min=1),
-    metavar="N",
-    help="Show only the latest N changes.  [default: all]",
+    "--limit", type=click.IntRange(min=1), metavar="N", help="Show only the latest N changes.  [default: all]"
 )
 @local_option
 @output_option

@@ -30,10 +30,7 @@ command = LazyGroup(
         "status": Entry(__name__, "Show whether the hook is installed.", function="status_command"),
         "pre-push": Entry(__name__, "Run the Git pre-push hook.", hidden=True, function="pre_push_command"),
         "pre-commit-push": Entry(
-            __name__,
-            "Run the pre-commit framework's pre-push hook.",
-            hidden=True,
-            function="pre_commit_push_command",
+            __name__, "Run the pre-commit framework's pre-push hook.", hidden=True, function="pre_commit_push_command"
         ),
         "validate": Entry("nyl.cli.pre_push", "Check every project of the working tree.", hidden=True),
     },

@@ -21,9 +21,7 @@ command = LazyGroup(
         "github": Entry(__name__, "Regenerate the GitHub Actions workflows.", function="github_command"),
         "schemas": Entry(__name__, "Write the JSON Schemas for editors.", function="schemas_command"),
         "source-locks": Entry(
-            __name__,
-            "Update pinned commits to the heads of their revisions.",
-            function="source_locks_command",
+            __name__, "Update pinned commits to the heads of their revisions.", function="source_locks_command"
         ),
     },
     help="Update pinned commits, workflows, schemas or clusters.",

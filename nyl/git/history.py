@@ -141,11 +141,7 @@ def precedes(repository: Repository, remote: RefStore, commit: str, other: str, 
 
 
 def is_reachable(
-    repository: Repository,
-    remote: RefStore,
-    commit: str,
-    refs: Iterable[str],
-    tips: Mapping[str, str] | None = None,
+    repository: Repository, remote: RefStore, commit: str, refs: Iterable[str], tips: Mapping[str, str] | None = None
 ) -> Reachability:
     """Check whether `commit` is reachable from the remote's `refs`. Raises NYL-REMOTE-UNAVAILABLE.
 

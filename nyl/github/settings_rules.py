@@ -199,9 +199,7 @@ def required_check_problems(repository: RepositoryFacts, branch: str, sources: S
 
 
 def state_branch_problems(
-    repository: RepositoryFacts,
-    branches: Mapping[str, Sequence[Rules]],
-    exempt: Mapping[int, bool | Unread],
+    repository: RepositoryFacts, branches: Mapping[str, Sequence[Rules]], exempt: Mapping[int, bool | Unread]
 ) -> Iterator[Diagnostic]:
     """Check that jobs can push to the state branches, and that their history is protected.
 

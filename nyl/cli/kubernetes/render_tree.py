@@ -31,12 +31,7 @@ if TYPE_CHECKING:
 @output_option
 @report_option
 def command(
-    tree: TreeChoice,
-    output_dir: Path,
-    check_only: bool,
-    force: bool,
-    output: str,
-    targets: "Sequence[Target]",
+    tree: TreeChoice, output_dir: Path, check_only: bool, force: bool, output: str, targets: "Sequence[Target]"
 ) -> "Exit":
     """Write a target's manifests to a directory, under the target's path prefix.
 

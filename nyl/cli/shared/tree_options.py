@@ -83,12 +83,7 @@ refresh_option = click.option("--refresh", is_flag=True, help="Download cached s
 no_cache_option = click.option("--no-cache", is_flag=True, help="Render without using cached results.")
 force_option = click.option("--force", is_flag=True, help="Overwrite and list files that were edited outside nyl.")
 
-_TREE = (
-    target_option,
-    offline_option,
-    refresh_option,
-    no_cache_option,
-)
+_TREE = (target_option, offline_option, refresh_option, no_cache_option)
 
 
 def tree_options(function: Callable[..., _Result]) -> Callable[..., _Result]:

@@ -142,10 +142,7 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
 
 
 def _disabled_root_warnings(
-    project: Project,
-    instances: Sequence[_Instance],
-    changes: ChangedFiles,
-    planned_environments: Collection[str],
+    project: Project, instances: Sequence[_Instance], changes: ChangedFiles, planned_environments: Collection[str]
 ) -> Iterator[Diagnostic]:
     """Yield a warning for each disabled unit whose root still exists and has changes that no plan covers."""
     by_directory = defaultdict[str, list[_Instance]](list)

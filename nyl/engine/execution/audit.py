@@ -8,9 +8,7 @@ from collections.abc import Mapping
 from nyl.engine.execution.agenda import Ended
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.rules.decision import Decision
-from nyl.state.model.documents import (
-    Data,
-)
+from nyl.state.model.documents import Data
 from nyl.units.outcomes import Removed, Succeeded
 
 

@@ -188,8 +188,7 @@ class CommitContent(Struct, frozen=True):
                 return (self._matched_file(submodule, folder, submodules),)
         if not any(self.entries.under(directory)):
             raise _input_error(
-                f"Directory {folder} was not found in {self.description}.",
-                "correct the path, or commit the directory",
+                f"Directory {folder} was not found in {self.description}.", "correct the path, or commit the directory"
             )
         prefix = f"{directory}/" if directory else ""
         paths = self.entries.walk(directory, prunes)
@@ -262,8 +261,7 @@ class CommitContent(Struct, frozen=True):
                 raise _submodule_error(glob, path)
             if entry is not None and entry.is_symlink:
                 raise _input_error(
-                    f"The input path {glob} passes through the symlink {path}.",
-                    "use the path of the symlink's target",
+                    f"The input path {glob} passes through the symlink {path}.", "use the path of the symlink's target"
                 )
 
     def _matched_file(self, path: str, glob: str, submodules: bool = False) -> MatchedFile:
@@ -272,8 +270,7 @@ class CommitContent(Struct, frozen=True):
             raise _submodule_error(glob, path)
         if not _is_utf8(path):
             raise _input_error(
-                f"The input path {glob} matches {_display_path(path)}, whose name is not UTF-8.",
-                "rename the file",
+                f"The input path {glob} matches {_display_path(path)}, whose name is not UTF-8.", "rename the file"
             )
         is_in_folder = not self.folder or path.startswith(self.folder + "/")
         name = path[len(self.folder) :].lstrip("/") if is_in_folder else "/" + path

@@ -13,9 +13,7 @@ from nyl.core.text import counted
 from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
 from nyl.engine.removal.leaving import LifecycleChanges
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import (
-    LifecycleChange,
-)
+from nyl.engine.rules.lifecycle import LifecycleChange
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 
 

@@ -6,12 +6,7 @@ or moved, the units need separate resources, or `db` should hand its resources o
 
 from nyl.core.manual import SWITCH_TO_OPENTOFU
 from nyl.core.sentences import REASON, Clauses, Sentence, command
-from nyl.engine.rules.claims import (
-    Claimant,
-    Declarations,
-    established,
-    forget_command,
-)
+from nyl.engine.rules.claims import Claimant, Declarations, established, forget_command
 
 _SEPARATION_FIX = (
     "give each unit its own resource, for example with `{{ environment.metadata.name }}` in a backend key, or set the "

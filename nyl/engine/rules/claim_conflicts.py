@@ -17,14 +17,7 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.rules.claim_advice import changes_kind, ownership_fix, separation_advice, successor_fix, transfer_advice
-from nyl.engine.rules.claims import (
-    Claimant,
-    ClaimIndex,
-    Declarations,
-    claim_error,
-    established,
-    shared_resource,
-)
+from nyl.engine.rules.claims import Claimant, ClaimIndex, Declarations, claim_error, established, shared_resource
 from nyl.state.model.documents import Claims
 
 SEPARATE_PREVIEW = (

@@ -5,9 +5,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.engine.rules.dead_run_entries import DeadRunEntry
 from nyl.engine.rules.import_decisions import ImportDecision, ImportOutcome
-from nyl.state.model.documents import (
-    Work,
-)
+from nyl.state.model.documents import Work
 
 
 def superseded_warning(environment: str, entry: DeadRunEntry, decision: ImportDecision) -> Diagnostic:

@@ -300,9 +300,7 @@ def with_replaced_attempts(after: StateSnapshot, before: StateSnapshot, units: I
     return replace(after, desired=desired, observed=observed)
 
 
-def written_documents(
-    ledger: Ledger,
-) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
+def written_documents(ledger: Ledger) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
     """Return the documents that differ from the snapshot, with None for deleted ones."""
     snapshot = ledger.snapshot
     deleted = (name for name in ledger.dropped if name in snapshot.desired and name not in ledger.desired)

@@ -184,10 +184,7 @@ def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
 def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
     """Attach the unit's approval and permission to the decision, or make the unit await approval."""
     subject = ApprovalSubject(
-        candidate.key,
-        policy=candidate.policy,
-        replanned=candidate.replanned,
-        repaired=candidate.repair is not None,
+        candidate.key, policy=candidate.policy, replanned=candidate.replanned, repaired=candidate.repair is not None
     )
     approval = rules.approved.get(candidate.unit)
     decision = replace(decision, limit=candidate.review.limit)

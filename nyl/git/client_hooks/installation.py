@@ -290,10 +290,7 @@ def _is_in_worktree(repository: Repository, folder: Path) -> bool:
 def _check_place(place: HookPlace, *, shared: bool) -> None:
     """Raise NYL-HOOK-REFUSED if the directory is generated, disabled, or shared while `shared` is false."""
     if place.own_lines is not None:
-        raise _refused(
-            f"Husky regenerates the hooks in {place.folder}",
-            f"add this line to {place.own_lines}: {_LINE}",
-        )
+        raise _refused(f"Husky regenerates the hooks in {place.folder}", f"add this line to {place.own_lines}: {_LINE}")
     if place.lefthook_files:
         raise _refused(
             f"lefthook replaces the hooks in {place.folder}",
@@ -302,8 +299,7 @@ def _check_place(place: HookPlace, *, shared: bool) -> None:
         )
     if place.folder.exists() and not place.folder.is_dir():
         raise _refused(
-            f"hooks are disabled because core.hooksPath ({place.folder}) is not a directory",
-            _ENABLE_HOOKS_FIX,
+            f"hooks are disabled because core.hooksPath ({place.folder}) is not a directory", _ENABLE_HOOKS_FIX
         )
     if place.is_shared and not shared:
         raise _refused(

@@ -27,13 +27,7 @@ from nyl.core.structs import replace
 from nyl.kubernetes.inputs.bindings import Binding, BindingContext, BindingParser
 from nyl.kubernetes.inputs.checks import check_bindings, invalid_input_error, missing_input_error, unit_binding_error
 from nyl.kubernetes.inputs.reading import Bound, InputSource, SourceReader
-from nyl.kubernetes.inputs.sources import (
-    InputSources,
-    input_digest,
-    input_key,
-    read_state,
-    suspended_state,
-)
+from nyl.kubernetes.inputs.sources import InputSources, input_digest, input_key, read_state, suspended_state
 from nyl.kubernetes.model.resources import InputDeclaration, ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.model.tree import CarriedFile
 

@@ -156,9 +156,7 @@ def decode(data: bytes, label: str = INDEX_PATH) -> Index:
         target=fields.text("target"),
         cluster=fields.text("cluster"),
         publication=IndexPublication(
-            publication.optional_text("repository"),
-            publication.text("revision"),
-            publication.text("pathPrefix"),
+            publication.optional_text("repository"), publication.text("revision"), publication.text("pathPrefix")
         ),
         files=fields.digests("files", _is_file),
         inputs=fields.digests("inputs", is_key=bool),  # Any non-empty key is valid.

@@ -111,11 +111,7 @@ def expansion_project(tree: WholeTree, config: ProjectConfig) -> ExpansionProjec
     """Return a project's chart and component lookup settings."""
     project = config.project
     return ExpansionProject(
-        tree,
-        tree.project_folder,
-        project.components_search_paths,
-        project.helm_chart_search_paths,
-        project.aliases,
+        tree, tree.project_folder, project.components_search_paths, project.helm_chart_search_paths, project.aliases
     )
 
 

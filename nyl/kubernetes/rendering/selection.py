@@ -244,11 +244,7 @@ class _JobFactory:
         return PreviewScope.of(target.name, release) if belongs_to_preview else None
 
     def _cache_key(
-        self,
-        release: GroupRelease,
-        files: BundleSource,
-        project: ExpansionProject,
-        values: Mapping[str, Any] | None,
+        self, release: GroupRelease, files: BundleSource, project: ExpansionProject, values: Mapping[str, Any] | None
     ) -> str:
         """Return the key under which the job's result is cached: a hash of its settings and the Release's own file.
 
