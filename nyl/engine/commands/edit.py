@@ -22,16 +22,9 @@ from nyl.engine.prepare.states import States
 from nyl.engine.prepare.undeclared_states import abandoned_warning
 from nyl.engine.prepare.validation import problems_of
 from nyl.engine.prepare.workspace import Workspace
+from nyl.project.editing import source_locks
 from nyl.project.editing.resources import Edit, Editable, EditedTree, apply_edit, creation_edit, deletion_edit
-from nyl.project.editing.source_locks import (
-    LockMove,
-    PinnedField,
-    SourceLock,
-    filter_locks,
-    find_locks,
-    move_locks,
-    stale_locks,
-)
+from nyl.project.editing.source_locks import LockMove, PinnedField, SourceLock
 from nyl.project.resources import Environment, GitRepository
 from nyl.project.units import RenderedUnit
 
@@ -113,7 +106,7 @@ def update_source_locks(
     lists the stale locks under `moved`, even with `check_only`. Raises NYL-SOURCE-MISSING for a deleted revision, and
     NYL-REMOTE-UNAVAILABLE.
     """
-    locks = filter_locks(_all_locks(workspace, target), names)
+    locks = source_locks.filter_locks(_all_locks(workspace, target), names)
     remotes: dict[str | None, SourceRemote] = {}
 
     def head_of(url: str | None, revision: str) -> str:
@@ -121,8 +114,8 @@ def update_source_locks(
             remotes[url] = SourceRemote(workspace, url)
         return remotes[url].revision(revision)
 
-    moves = stale_locks(locks, head_of)
-    files = () if check_only else move_locks(workspace.root, moves)
+    moves = source_locks.stale_locks(locks, head_of)
+    files = () if check_only else source_locks.move_locks(workspace.root, moves)
     details = {"locks": len(locks), "moved": [_describe_move(move) for move in moves], "files": list(files)}
     diagnostics = tuple(_stale_lock_error(move) for move in moves) if check_only else ()
     return Report(ReportKind.OPERATION, diagnostics=diagnostics, operation=OPERATION, details=details)
@@ -168,7 +161,9 @@ def _all_locks(workspace: Workspace, target: str | None) -> list[SourceLock]:
     locks: set[SourceLock] = set()
     try:
         if target is None:
-            locks.update(find_locks(project, lambda unit: _pinned_fields(workspace, project.repositories, unit)))
+            locks.update(
+                source_locks.find_locks(project, lambda unit: _pinned_fields(workspace, project.repositories, unit))
+            )
     except NylError as error:
         problems.add(error)
     try:

@@ -36,14 +36,7 @@ from nyl.engine.prepare.secrets_files import check_recorded_secrets
 from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
-from nyl.engine.rules.exec_repairs import (
-    repair_of,
-    require_repairable,
-    same_configuration,
-    stored_command,
-    with_repair,
-    without_repair,
-)
+from nyl.engine.rules import exec_repairs
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, operate, take_lease
 from nyl.state.model.documents import DesiredUnit, Repair
 from nyl.state.model.snapshot import StateSnapshot
@@ -108,12 +101,14 @@ class _RepairRecorder(Struct):
     def record(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Record the repair, unless the unit changed after its checkout was prepared."""
         name = self.document.unit.name
-        latest = require_repairable(snapshot, name, lambda desired: _supports_exec(self.workspace, desired))
-        if not same_configuration(self.document, latest):
+        latest = exec_repairs.require_repairable(
+            snapshot, name, lambda desired: _supports_exec(self.workspace, desired)
+        )
+        if not exec_repairs.same_configuration(self.document, latest):
             raise _changed_error(snapshot.environment, name)
         repair = Repair(str(actor.identity), actor.at, self.arguments, self.reason)
         self.repair = repair
-        self.earlier_repair = repair_of(snapshot.observed.get(name))
+        self.earlier_repair = exec_repairs.repair_of(snapshot.observed.get(name))
         entry: dict[str, object] = {"result": "repaired", "command": list(self.arguments)}
         if self.source_commit:
             entry["sourceCommit"] = self.source_commit
@@ -121,7 +116,7 @@ class _RepairRecorder(Struct):
             entry["reason"] = self.reason
         return StateChange(
             DraftTransition(
-                observed={name: with_repair(latest, snapshot.observed.get(name), repair)},
+                observed={name: exec_repairs.with_repair(latest, snapshot.observed.get(name), repair)},
                 summary={"units": {name: entry}},
             ),
             headline_note="1 repaired",
@@ -135,7 +130,7 @@ class _RepairRecorder(Struct):
             return StateChange()
         return StateChange(
             DraftTransition(
-                observed={name: without_repair(observed, self.earlier_repair)},
+                observed={name: exec_repairs.without_repair(observed, self.earlier_repair)},
                 summary={"units": {name: {"result": "unchanged"}}},
             ),
             headline_note="1 unchanged",
@@ -154,7 +149,7 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     store = state_of(workspace, operation.environment)
     acquire_lease = partial(take_lease, workspace, store, operation, identity)
     snapshot = read_state_or_wait_for_import(store, workspace.clock.now(), acquire_lease)
-    document = require_repairable(snapshot, unit, lambda desired: _supports_exec(workspace, desired))
+    document = exec_repairs.require_repairable(snapshot, unit, lambda desired: _supports_exec(workspace, desired))
     units = RecordedUnits(workspace, operation.environment, store.access.repository, request.source)
     recorded_unit = units.read((document,))[unit]
     if isinstance(recorded_unit, NylError):
@@ -166,7 +161,7 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
         masked_arguments = tuple(context.masker.mask(argument) for argument in request.arguments)
         reason = context.masker.mask(request.reason)
         # This omits the ID of `terraform import`, which can be a secret.
-        stored_arguments = stored_command(document.unit.kind, masked_arguments)
+        stored_arguments = exec_repairs.stored_command(document.unit.kind, masked_arguments)
         recorder = _RepairRecorder(workspace, document, stored_arguments, reason, units.source_commit)
         # `operate` takes the lease, writes the transition commit and releases the lease.
         report = operate(workspace, operation, recorder.record)

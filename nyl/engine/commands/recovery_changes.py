@@ -25,16 +25,10 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.selectors import no_such_unit
+from nyl.engine.rules import lifecycle
 from nyl.engine.rules.attempts import attempts_of, has_attempt, with_known_attempts, without_attempts
 from nyl.engine.rules.attestations import checkpoint_changes
 from nyl.engine.rules.evidence import EvidenceCheckpoint, evidence_of, obsolete_evidence
-from nyl.engine.rules.lifecycle import (
-    abandon_command,
-    is_in_progress,
-    is_requested_or_started,
-    without_teardown,
-    without_teardown_condition,
-)
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange
 from nyl.state.model.documents import (
     AbandonedTeardown,
@@ -77,9 +71,9 @@ def mark_unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChan
         raise no_such_unit(environment, unit, snapshot.desired)
     observed = snapshot.observed.get(unit)
     subject = f"Unit {unit} of {environment}"
-    has_teardown_started = is_in_progress(desired)
+    has_teardown_started = lifecycle.is_in_progress(desired)
     if has_teardown_started:
-        fix = Sentence("run ", abandon_command(desired.unit), " first")
+        fix = Sentence("run ", lifecycle.abandon_command(desired.unit), " first")
         raise _refused(snapshot, unit, f"{subject} is being torn down.", fix)
     if observed is None or observed.receipt is None:
         message = f"{subject} has never succeeded, so it has no earlier result to keep."
@@ -130,7 +124,7 @@ def abandon(snapshot: StateSnapshot, units: Sequence[str], actor: Actor, reason:
     """Restore each unit's desired document from before its teardown. A started teardown makes the unit uncertain."""
     abandonment = AbandonedTeardown(str(actor.identity), actor.at, reason)
     desired_by_unit = {unit: _require_teardown(snapshot, unit) for unit in units}
-    started = [unit for unit, desired in desired_by_unit.items() if is_in_progress(desired)]
+    started = [unit for unit, desired in desired_by_unit.items() if lifecycle.is_in_progress(desired)]
     only_requested = desired_by_unit.keys() - started
 
     observed: dict[str, ObservedUnit] = {}
@@ -141,14 +135,14 @@ def abandon(snapshot: StateSnapshot, units: Sequence[str], actor: Actor, reason:
     # claim was refused.
     for unit in only_requested & snapshot.observed.keys():
         before = snapshot.observed[unit]
-        after = without_teardown_condition(before)
+        after = lifecycle.without_teardown_condition(before)
         if after is not before:
             observed[unit] = after
 
     entry = {"result": "teardown-abandoned", "by": abandonment.by, "reason": abandonment.reason}
     return StateChange(
         DraftTransition(
-            desired={unit: without_teardown(desired) for unit, desired in desired_by_unit.items()},
+            desired={unit: lifecycle.without_teardown(desired) for unit, desired in desired_by_unit.items()},
             observed=observed,
             summary={"units": dict.fromkeys(units, entry)},
             consumes=_evidence_to_delete(snapshot, observed),
@@ -204,7 +198,7 @@ def _require_teardown(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
     desired = snapshot.desired.get(unit)
     if desired is None:
         raise no_such_unit(environment, unit, snapshot.desired)
-    if not is_requested_or_started(desired):
+    if not lifecycle.is_requested_or_started(desired):
         fix: str = Sentence("check the unit's status with ", command("status", environment))
         if desired.deletion is not None:
             fix = "restore the unit in source to cancel its pending teardown"

@@ -27,15 +27,8 @@ from nyl.core.exits import Exit
 from nyl.core.process.cancellation import Job
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.commands.verify_reports import (
-    DriftedUnit,
-    failed_check_warnings,
-    unconfirmed_drift_warning,
-    verify_drift_warning,
-    verify_failed,
-    verify_withheld,
-    with_pause,
-)
+from nyl.engine.commands import verify_reports
+from nyl.engine.commands.verify_reports import DriftedUnit
 from nyl.engine.commands.verify_results import (
     NOT_DEPLOYED,
     ReceiptVerification,
@@ -190,7 +183,7 @@ class _Verifier:
             redeploy=redeploy_command(environment, snapshot),
             hotfix=kept_hotfix(environment, snapshot.override),
         )
-        return report if snapshot.pause is None else with_pause(report, environment, snapshot.pause)
+        return report if snapshot.pause is None else verify_reports.with_pause(report, environment, snapshot.pause)
 
     def _check_units(self, snapshot: StateSnapshot) -> Job[_Results]:
         """Select the units that can be verified, load their drivers and files, and check them."""
@@ -335,16 +328,18 @@ class _Verifier:
             if unit_report.verdict is Finding.DRIFTED:
                 observed = snapshot.observed.get(unit_report.unit)
                 drifted = self._repair_facts(results.recorded[unit_report.unit], observed, unit_report.detail)
-                diagnostics.append(verify_drift_warning(drifted))
+                diagnostics.append(verify_reports.verify_drift_warning(drifted))
             elif unit_report.verdict is Finding.ERROR and unit_report.unit in checked:
-                diagnostics.append(verify_failed(self._name, unit_report.unit, unit_report.detail))
+                diagnostics.append(verify_reports.verify_failed(self._name, unit_report.unit, unit_report.detail))
             elif unit_report.unit in withheld:
-                diagnostics.append(verify_withheld(self._name, unit_report.unit, unit_report.detail))
+                diagnostics.append(verify_reports.verify_withheld(self._name, unit_report.unit, unit_report.detail))
             if unit_report.unit in results.unconfirmed_drift:
                 diagnostics.append(
-                    unconfirmed_drift_warning(self._name, unit_report, results.unconfirmed_drift[unit_report.unit])
+                    verify_reports.unconfirmed_drift_warning(
+                        self._name, unit_report, results.unconfirmed_drift[unit_report.unit]
+                    )
                 )
-            diagnostics += failed_check_warnings(self._name, unit_report)
+            diagnostics += verify_reports.failed_check_warnings(self._name, unit_report)
         attested_now = {(check.unit, name) for check in results.checks for name in check.attestations}
         return (*diagnostics, *failed_attestations(self._name, results.attestations, results.units, attested_now))
 

@@ -22,14 +22,8 @@ from nyl.engine.discovery.units import TargetEnvironments
 from nyl.engine.model.requests import Selection
 from nyl.engine.model.selectors import select_environments
 from nyl.engine.prepare.workspace import Workspace
-from nyl.project.editing.resources import (
-    Edit,
-    Editable,
-    EditedTree,
-    check_creatable,
-    check_resource_name,
-    resource_directory,
-)
+from nyl.project.editing import resources
+from nyl.project.editing.resources import Edit, Editable, EditedTree
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import RESOURCES
 from nyl.units.terraform.layouts.deployments import RootDeployment, question
@@ -94,12 +88,12 @@ def _with_chosen_environment(
 
 def directory_for(workspace: Workspace, project: Project, what: Editable, names: Iterable[str]) -> str:
     """Return the usual directory for new resources, or another if their files cannot be created or committed there."""
-    usual = resource_directory(project, workspace.worktree_files, what)
+    usual = resources.resource_directory(project, workspace.worktree_files, what)
     fallback = posixpath.join(project.folder, f"nyl-{what}s")
     paths = [posixpath.join(usual, f"{name}.yaml") for name in names]
     try:
         for path in paths:
-            check_creatable(workspace.root, path)
+            resources.check_creatable(workspace.root, path)
     except NylError:
         return fallback
     ignored = workspace.repository.git("check-ignore", "--", *paths, cwd=workspace.root).stdout
@@ -188,7 +182,7 @@ def _is_well_known_and_new(name: str, existing: Iterable[str]) -> bool:
 
 def _environment_edit(directory: str, name: str, selector: Mapping[str, str]) -> Edit:
     """Return an Environment's file. Unlike `nyl create`, copy no other's values, which could be production's."""
-    check_resource_name(name)
+    resources.check_resource_name(name)
     spec = {"unitSelector": {"matchLabels": dict(selector)} if selector else {}, "values": {}}
     document = {"apiVersion": RESOURCES, "kind": "Environment", "metadata": {"name": name}, "spec": spec}
     return Edit(posixpath.join(directory, f"{name}.yaml"), dump(document).encode())

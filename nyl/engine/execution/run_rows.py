@@ -10,16 +10,9 @@ from msgspec import Struct
 
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
+from nyl.engine.execution import unit_reports
 from nyl.engine.execution.agenda import Ended, RunOutcome
-from nyl.engine.execution.unit_reports import (
-    PLAIN_RECONCILE,
-    base_row,
-    condition_stop,
-    public_outputs,
-    reason_or_pending_work,
-    reconcile_recovers,
-    uncertain_stop,
-)
+from nyl.engine.execution.unit_reports import PLAIN_RECONCILE
 from nyl.engine.model.results import Result, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.prepare.units import CheckedUnit
@@ -57,12 +50,12 @@ def reconcile_row(
 
 def _executed_row(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, ended: Ended) -> UnitReport:
     """Report a unit that this run executed or inspected."""
-    row = finished_row(ended, unit.rendered.kind, recovers=reconcile_recovers(unit, resolution))
+    row = finished_row(ended, unit.rendered.kind, recovers=unit_reports.reconcile_recovers(unit, resolution))
     row = replace(row, execution_key=ended.started.document.execution_key, location=unit.rendered.location)
     if not isinstance(ended.outcome, Succeeded):
         # The receipt's outputs are those of an earlier execution.
         return row
-    return replace(row, outputs=public_outputs(unit, ledger.observed_of(unit.name)))
+    return replace(row, outputs=unit_reports.public_outputs(unit, ledger.observed_of(unit.name)))
 
 
 def finished_row(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
@@ -94,7 +87,7 @@ def finished_row(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
         # A category marks a retry as unsafe, as when Terraform could not save its state. It determines the fix.
         return replace(row, stop=with_terraform_failure_flags(Stop(Cause.UNCERTAIN, ended.error), outcome.category))
     if ended.result is Result.UNCERTAIN:
-        return replace(row, stop=uncertain_stop(ended.error, recovers=recovers))
+        return replace(row, stop=unit_reports.uncertain_stop(ended.error, recovers=recovers))
     if ended.result is Result.TEARING_DOWN:
         return replace(row, stop=Stop(Cause.TEARDOWN_WAIT, ended.error))
     return row
@@ -106,10 +99,10 @@ def _unexecuted_row(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, s
     condition = observed.condition if observed else None
     # A ready unit has work that this run did not start.
     verdict = Result.BLOCKED if status is DecisionStatus.READY else Result[status.name]
-    row = base_row(unit, resolution, ledger, verdict)
-    row = replace(row, detail=reason_or_pending_work(unit, resolution, ledger, source_commit))
+    row = unit_reports.base_row(unit, resolution, ledger, verdict)
+    row = replace(row, detail=unit_reports.reason_or_pending_work(unit, resolution, ledger, source_commit))
     if status in (DecisionStatus.CURRENT, DecisionStatus.DRIFTED):
-        return replace(row, outputs=public_outputs(unit, observed))
+        return replace(row, outputs=unit_reports.public_outputs(unit, observed))
     if status is DecisionStatus.FAILED and condition is not None:
         return replace(row, category=condition.category, retryable=condition.retryable)
     if status is DecisionStatus.AWAITING_APPROVAL and is_uncertain(observed):
@@ -144,7 +137,7 @@ def _with_dead_run_result(row: UnitReport, status: DecisionStatus, ledger: Ledge
         return row
     row = replace(row, category=condition.category, retryable=condition.retryable)
     # The unit is ready despite its condition, so the next reconcile runs it without `nyl recover`.
-    return replace(row, detail=condition.reason, stop=condition_stop(condition, recovers=True))
+    return replace(row, detail=condition.reason, stop=unit_reports.condition_stop(condition, recovers=True))
 
 
 def imported_row(
@@ -167,7 +160,7 @@ def imported_row(
             category=condition.category,
             retryable=condition.retryable,
             run=condition.run,
-            stop=condition_stop(condition, recovers=False),  # the unit's recovery policy is not known here
+            stop=unit_reports.condition_stop(condition, recovers=False),  # the unit's recovery policy is not known here
         )
     if imported and receipt is not None:
         return UnitReport(name, kind, result, execution_key=receipt.execution_key, run=receipt.run)

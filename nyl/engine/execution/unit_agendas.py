@@ -14,17 +14,12 @@ from typing import Protocol
 from msgspec import Struct
 
 from nyl.core.structs import replace
+from nyl.engine.execution import records
 from nyl.engine.execution.agenda import AnyOutcome, Ended, RunOutcome, Started, Unblocked
 from nyl.engine.execution.audit import used_approval
 from nyl.engine.execution.claims import ClaimGuard, Request
 from nyl.engine.execution.record_changes import input_changes_of
-from nyl.engine.execution.records import (
-    RunFacts,
-    condition_checkpoint,
-    desired_document,
-    receipt_checkpoint,
-    with_secret_ranges,
-)
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.prepare.units import CheckedUnit, is_terraform
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolution, Resolver
@@ -155,9 +150,9 @@ class Executions(Struct, frozen=True):
         self, unit: CheckedUnit, resolution: Resolution, previous: DesiredUnit | None, observed: ObservedUnit | None
     ) -> DesiredUnit:
         """Return the unit's desired document, with the facts that later runs need even if this run is killed."""
-        document = desired_document(self.facts, unit, resolution, previous)
+        document = records.desired_document(self.facts, unit, resolution, previous)
         # Mark where the spec's values contain GitHub secrets, so that a job without those secrets can still mask them.
-        document = with_secret_ranges(self.facts, document)
+        document = records.with_secret_ranges(self.facts, document)
         # Add the last success and the attempts since, because the resources of each may exist.
         document = with_attempts(document, previous, observed)
         # A rollback must not take a unit with `forwardOnly: true` behind the commit of its receipt, so add that commit.
@@ -218,7 +213,7 @@ class Executions(Struct, frozen=True):
         assert isinstance(outcome, Failed | Uncertain)
         earlier = self.ledger.results.get(ended.unit)
         observed = self.ledger.observed_of(ended.unit)
-        condition = condition_checkpoint(self.facts, ended.started.document, outcome, observed, ended.ended_at)
+        condition = records.condition_checkpoint(self.facts, ended.started.document, outcome, observed, ended.ended_at)
         if earlier is None:
             return condition
         # This checkpoint replaces an earlier one of the same run, whose artifacts are not in the state yet.
@@ -227,7 +222,7 @@ class Executions(Struct, frozen=True):
     def _success(self, ended: Ended, outcome: Succeeded) -> Checkpoint:
         started = ended.started
         approval = used_approval(self.facts, ended)
-        result = receipt_checkpoint(
+        result = records.receipt_checkpoint(
             self.facts, started.unit, started.document, outcome, ended.began_at, ended.ended_at, approval
         )
         if not is_terraform(started.unit.rendered):

@@ -23,15 +23,8 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.core.tracing import trace_error
 from nyl.engine.model.results import Action, EnvironmentReport, Report, UnitReport
-from nyl.engine.planning.base_branch import (
-    PrepareAt,
-    changed_secrets,
-    fingerprint_of,
-    prepare_at_commit,
-    proposed_commit,
-    unit_inputs,
-    units_with_changed_secrets,
-)
+from nyl.engine.planning import base_branch
+from nyl.engine.planning.base_branch import PrepareAt
 from nyl.engine.planning.base_warnings import with_base_warnings
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
@@ -58,7 +51,7 @@ def with_base_work(workspace: Workspace, report: Report, base: str) -> Report:
     """Compare a plan's warnings, work and specs with those at commit `base`. An invalid base is not an error."""
     invocation = Invocation.unrendered(workspace)
     with closing(invocation.sources) as sources:
-        prepare = cache(partial(prepare_at_commit, workspace, sources))
+        prepare = cache(partial(base_branch.prepare_at_commit, workspace, sources))
         report = with_base_warnings(invocation, report, base, prepare)
         report = _with_origins(invocation, report, base, prepare)
         sections = (_with_spec_changes(workspace, section, base) for section in report.environments)
@@ -76,7 +69,7 @@ def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: s
 
     A new `deletionPolicy`, for example, runs no unit. The flag gets such a pull request a comment anyway.
     """
-    proposal = proposed_commit(workspace)
+    proposal = base_branch.proposed_commit(workspace)
     if proposal is None or section.source != proposal:
         return section  # The environment is planned at another commit, so the edit does not reach it.
     has_own_work = any(_has_work(row) and not row.on_base for row in section.units)
@@ -182,7 +175,7 @@ class _Comparison:
                 trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
                 return _Origin.UNKNOWN
             return None
-        deploys_pull_request = commit == proposed_commit(workspace)
+        deploys_pull_request = commit == base_branch.proposed_commit(workspace)
         if deploys_pull_request or self._units_with_new_secrets(environment):
             return None
         return _Origin.BASE  # Both deploy the same pinned commit, with the same secrets.
@@ -198,7 +191,7 @@ class _Comparison:
             return origin
         old, new = self._cached_sides(environment)
         row = self._rows_with_work[address]
-        is_edited = unit_inputs(old, row.unit) != unit_inputs(new, row.unit)
+        is_edited = base_branch.unit_inputs(old, row.unit) != base_branch.unit_inputs(new, row.unit)
         if is_edited or row.unit in self._units_with_new_secrets(environment):
             return _Origin.PULL_REQUEST
         # A teardown uses the recorded inputs, so no fingerprint or producer causes it.
@@ -237,7 +230,9 @@ class _Comparison:
             return _Origin.UNKNOWN
         values = row.input_values or {}
         try:
-            before, after = (fingerprint_of(self._invocation, side, row.unit, values) for side in (old, new))
+            before, after = (
+                base_branch.fingerprint_of(self._invocation, side, row.unit, values) for side in (old, new)
+            )
         except NylError:
             return _Origin.UNKNOWN
         return _Origin.BASE if before == after else _Origin.PULL_REQUEST
@@ -254,7 +249,7 @@ class _Comparison:
         if old_source != workspace.worktree.environments[environment].source:
             # The pull request edits `source`, so resolve the setting that the base has.
             return SourceRemote(workspace).revision(old_source.commit or old_source.revision or self._base)
-        if planned == proposed_commit(workspace):
+        if planned == base_branch.proposed_commit(workspace):
             return self._base  # The environment follows the branch.
         return planned  # The environment is pinned, and only its secrets differ.
 
@@ -264,7 +259,7 @@ class _Comparison:
         if environment in self._stateless:
             # Without receipts, the plan cannot have found a rotated secret, so compare the secrets files.
             prepared = self._prepare(environment, str(self._planned_commits[environment]))
-            return units_with_changed_secrets(workspace, prepared, self._base)
+            return base_branch.units_with_changed_secrets(workspace, prepared, self._base)
         # `rotated_secrets` lists the changed secrets for which `secrets.redeploy` in nyl.toml runs a unit again.
         with_work = (row for address, row in self._rows_with_work.items() if address.environment == environment)
         redeployed = [row for row in with_work if row.rotated_secrets]
@@ -272,5 +267,5 @@ class _Comparison:
             return set()
         if not workspace.config_at(self._base).secrets.redeploy:
             return {row.unit for row in redeployed}  # The pull request turns `secrets.redeploy` on.
-        changed = changed_secrets(workspace, environment, self._base)
+        changed = base_branch.changed_secrets(workspace, environment, self._base)
         return {row.unit for row in redeployed if changed.intersection(row.rotated_secrets)}

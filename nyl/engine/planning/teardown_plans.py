@@ -32,15 +32,9 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal import teardown_requests
 from nyl.engine.removal.deletions import Deletions
 from nyl.engine.removal.planned_deletions import planned_deletions
-from nyl.engine.removal.teardown_requests import (
-    apply_protections,
-    request_teardown,
-    request_warnings,
-    requested_units,
-    without_rejected,
-)
 from nyl.engine.removal.teardown_warnings import waiting_warnings
 from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.resolution.ledger_loading import load_ledger
@@ -114,7 +108,7 @@ def _plan_environment(
     lifecycle = _request_in_memory(invocation, environment, ledger, recorded_units, named, permissions)
     # `--unit db` destroys `db` even if it has `deletionPolicy: Retain`. If `db` will be created again, its consumers do
     # not prevent the teardown either. Both cases get a warning.
-    forced_teardown_warnings = tuple(request_warnings(ledger, named or frozenset()))
+    forced_teardown_warnings = tuple(teardown_requests.request_warnings(ledger, named or frozenset()))
 
     # 3. Decide whether each teardown could start. `dry_run` stores its decisions in `lifecycle`, and `deletions`
     # returns them. The outcome is empty, because nothing has run.
@@ -142,7 +136,7 @@ def _plan_environment(
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
         diagnostics=(
-            *without_rejected(forced_teardown_warnings, cannot_start),
+            *teardown_requests.without_rejected(forced_teardown_warnings, cannot_start),
             *wait_warnings,
             *driver_plans.diagnostics,
         ),
@@ -170,11 +164,11 @@ def _request_in_memory(
     deployed_source = Source(environment_record.source_commit if environment_record else "")
     facts = RunFacts.dry_run(environment.name, deployed_source, ledger.snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.recorded))
-    units = requested_units(ledger, named)
+    units = teardown_requests.requested_units(ledger, named)
     # The source may protect a unit in a way that the state does not record: Terragrunt may exclude the unit, or
     # `deletionPolicy: Retain` may have been committed after the last reconcile.
-    apply_protections(lifecycle, ledger, environment, recorded_units, intent)
-    request_teardown(lifecycle, ledger, units, intent)
+    teardown_requests.apply_protections(lifecycle, ledger, environment, recorded_units, intent)
+    teardown_requests.request_teardown(lifecycle, ledger, units, intent)
     return lifecycle
 
 

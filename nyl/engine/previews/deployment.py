@@ -36,15 +36,9 @@ from nyl.engine.prepare.runners import runner_name
 from nyl.engine.prepare.sources import head_commit
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.previews import revival
 from nyl.engine.previews.missing_producers import with_missing_producers
 from nyl.engine.previews.records import combined, write_record
-from nyl.engine.previews.revival import (
-    commands_losing_claims,
-    renamed_commands,
-    request_claim_teardowns,
-    request_renamed_teardowns,
-    revive,
-)
 from nyl.engine.rules.approvers import ApproverLookup
 from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.previews import DeployedScript, replaced_teardown_warning
@@ -114,7 +108,7 @@ def _deploy(
         _check_publication_unmoved(session.snapshot, project)
         renewed = replace(record, expires_at=workspace.clock.now() + template.ttl)
         # `revive` withdraws the unfinished teardowns that would obstruct the deployment.
-        write_record(transaction, session, "preview-up", renewed, (commit,), partial(revive, declared=declared))
+        write_record(transaction, session, "preview-up", renewed, (commit,), partial(revival.revive, declared=declared))
 
     request = replace(request, deletions=replace(request.deletions, teardown=True))  # as with --allow-teardown
     # 1. Tear down the Commands that give up a claim.
@@ -149,7 +143,7 @@ def _tear_down_for_lost_claims(
         def request_teardowns(transaction: Transaction, session: Session) -> None:
             _check_template(session.snapshot, record.template)
             teardown_request = TeardownRequested(str(transaction.identity), workspace.clock.now(), "claims changed")
-            changes = partial(request_claim_teardowns, names=names, request=teardown_request)
+            changes = partial(revival.request_claim_teardowns, names=names, request=teardown_request)
             write_record(transaction, session, "preview-up", record, (record.source_commit,), changes)
 
         # Process only the deletions of `names`, even if other units depend on them.
@@ -166,7 +160,7 @@ def _tear_down_for_lost_claims(
         if import_section.run is None or after_import is None:
             return import_section
         snapshot = after_import
-    losing_claims = commands_losing_claims(snapshot, units)
+    losing_claims = revival.commands_losing_claims(snapshot, units)
     return tear_down(losing_claims) if losing_claims else None
 
 
@@ -218,7 +212,7 @@ def _renamed_in(states: States, section: EnvironmentReport, declared: Set[str]) 
     if not any(row.stop and row.stop.cause is Cause.SHARED_RESOURCES for row in section.units):
         return frozenset()
     snapshot = _refetch_state(states, section.environment)
-    return renamed_commands(snapshot, declared).keys() if snapshot else frozenset()
+    return revival.renamed_commands(snapshot, declared).keys() if snapshot else frozenset()
 
 
 def _tear_down_renamed(
@@ -230,7 +224,7 @@ def _tear_down_renamed(
         record = session.snapshot.record.preview
         assert record is not None
         teardown_request = TeardownRequested(str(transaction.identity), workspace.clock.now(), "renamed")
-        changes = partial(request_renamed_teardowns, declared=declared, request=teardown_request)
+        changes = partial(revival.request_renamed_teardowns, declared=declared, request=teardown_request)
         write_record(transaction, session, "preview-up", record, changes=changes)
 
     request = replace(request, deletions=replace(request.deletions, only=True))

@@ -25,23 +25,9 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.promotion.evidence import EvidenceLog, PastPromotion, summarized_attestation
 from nyl.engine.promotion.states import SettledVersion, SettledVersions, declared_attestations, scope_label
+from nyl.engine.rules import versions
 from nyl.engine.rules.standing_failures import CommitResult, open_results, standing_failure
-from nyl.engine.rules.versions import (
-    Change,
-    FailedAttestation,
-    Rejection,
-    RolledBack,
-    UnreadableStage,
-    Version,
-    changes,
-    goes_back,
-    is_overridden,
-    is_record_of,
-    records_of,
-    rejecting_rollback,
-    reverts,
-    summarize_rollbacks,
-)
+from nyl.engine.rules.versions import Change, FailedAttestation, Rejection, RolledBack, UnreadableStage, Version
 from nyl.git.deepening import fetch_commit
 from nyl.git.history import precedes
 from nyl.git.hunks import changed_lines
@@ -101,7 +87,7 @@ class Stages:
     def goes_back(self, commit: str, promoted: str) -> bool | None:
         """Return whether a commit drops work of the promoted one; None if ancestry does not decide that."""
         remote = SourceRemote(self.workspace)
-        return goes_back(commit, promoted, self.contains, lambda: remote.tips(remote.default_pattern).values())
+        return versions.goes_back(commit, promoted, self.contains, lambda: remote.tips(remote.default_pattern).values())
 
     def history(self, path: PromotionPath) -> Iterator[PromotionRecord]:
         """Yield the records of a path's promotions, newest first."""
@@ -131,7 +117,9 @@ class Stages:
     def _past_promotions(self, path: PromotionPath) -> Iterator[PastPromotion]:
         declared = self.workspace.worktree.promotion_paths
         return (
-            each for each in self.log(path.to_environment).promotions() if is_record_of(path, each.record, declared)
+            each
+            for each in self.log(path.to_environment).promotions()
+            if versions.is_record_of(path, each.record, declared)
         )
 
     def rejections(
@@ -146,7 +134,7 @@ class Stages:
         return tuple(dict.fromkeys((*rollbacks, *earlier)))
 
     def _rollbacks(self, path: PromotionPath, version: Version) -> Iterator[RolledBack]:
-        if rollback := rejecting_rollback(version, self.rollback_summary(path)):
+        if rollback := versions.rejecting_rollback(version, self.rollback_summary(path)):
             yield RolledBack(path.to_environment, rollback.sequence, version.commit, rollback.reason)
 
     def _stage_rejections(
@@ -173,7 +161,7 @@ class Stages:
     ) -> Iterator[tuple[Version, PromotionRecord | None]]:
         """Trace `commit` from a path's target back to its source. Yield each version there, with its record if any."""
         project = self.workspace.worktree
-        records = records_of(path, state.promotions.values() if state else (), project.promotion_paths)
+        records = versions.records_of(path, state.promotions.values() if state else (), project.promotion_paths)
         record = records[0] if records else None
         if record:
             yield Version.of(record), record
@@ -198,7 +186,7 @@ class Stages:
             # An outage must not hide a rejection, so a stage that cannot be read rejects the version.
             is_deleted = error.diagnostic.code is Code.STATE_MISSING
             return [] if is_deleted else [UnreadableStage(upstream, error.diagnostic.message.rstrip("."))]
-        return [rejection for rejection in found if not (record and is_overridden(rejection, record))]
+        return [rejection for rejection in found if not (record and versions.is_overridden(rejection, record))]
 
     def _failed_attestations(
         self, search: _Search, environment: str, commit: str, state: SettledVersion | None
@@ -240,7 +228,7 @@ class Stages:
         # The path may have been renamed, so it continues the records of removed paths from the same source.
         removed_paths = sorted(stored.keys() - self.workspace.worktree.promotion_paths.keys())
         records = chain(added, self.history(path))
-        return summarize_rollbacks(records, path.from_environment, (path.name, *removed_paths))
+        return versions.summarize_rollbacks(records, path.from_environment, (path.name, *removed_paths))
 
     def failure_summaries(self, path: PromotionPath, state: SettledVersion) -> tuple[FailureSummary, ...]:
         """Summarize each stage that a state of the path's source came through, and that declares attestations."""
@@ -320,11 +308,11 @@ class Stages:
         changed_units = {unit for unit in all_units if not _has_same_key(state.desired(unit), desired_now(unit))}
         inputs_now = _inputs({unit: desired_now(unit) for unit in changed_units}, snapshot.promotions)
         inputs_then = _state_inputs(state, changed_units)
-        later_changes = changes(inputs_then, inputs_now)
+        later_changes = versions.changes(inputs_then, inputs_now)
         if later_changes:
             for older in earlier:
-                own_changes = changes(_state_inputs(older, changed_units), inputs_then)
-                if reverts(own_changes, later_changes):
+                own_changes = versions.changes(_state_inputs(older, changed_units), inputs_then)
+                if versions.reverts(own_changes, later_changes):
                     return True
         # That compared whole files, and misses a revert in a file that has other edits too. Compare the lines as well.
         files = _changed_files(later_changes)
@@ -341,7 +329,7 @@ class Stages:
             return False
         later = changed_lines(repository, commit, newer, files)
         known = (base for base in bases if fetch_commit(repository, remote, base))
-        return any(reverts(changed_lines(repository, base, commit, files), later) for base in known)
+        return any(versions.reverts(changed_lines(repository, base, commit, files), later) for base in known)
 
 
 @contextmanager

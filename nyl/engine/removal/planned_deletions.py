@@ -20,17 +20,11 @@ from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.model.teardown_blockers import are_local
 from nyl.engine.removal.deletions import Deletions
 from nyl.engine.removal.teardown_reports import NEVER_RAN, decided_row, undecided_row
+from nyl.engine.rules import teardown
 from nyl.engine.rules.approvals import approve_option
 from nyl.engine.rules.exec_repairs import effective_policy, repair_of
 from nyl.engine.rules.lifecycle import is_in_progress, is_requested_or_started
-from nyl.engine.rules.teardown import (
-    READY_OR_UNAPPROVED,
-    TeardownDecision,
-    TeardownStatus,
-    how_to_keep,
-    queued_deletions,
-    teardown_trigger,
-)
+from nyl.engine.rules.teardown import READY_OR_UNAPPROVED, TeardownDecision, TeardownStatus
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 
@@ -53,7 +47,7 @@ def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> d
     """Return the rows of the units with a teardown decision, in teardown order. `leaving` says why each has left."""
     rows = {name: _planned_deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
     # `db` waits for its consumer `app` to go first. That is no stop if the same run deletes `app`.
-    for name in queued_deletions(deletions.record.decisions) & rows.keys():
+    for name in teardown.queued_deletions(deletions.record.decisions) & rows.keys():
         if rows[name].cause is Cause.LEAVING_CONSUMER:
             rows[name] = replace(rows[name], stop=None)
     return rows
@@ -105,8 +99,8 @@ def _planned_detail(deletions: Deletions, name: str, action: Action) -> str:
     if deletions.never_ran(name):
         detail = NEVER_RAN
     # Restoring the declaration of `db` does not cancel a started or requested teardown, so name the command that does.
-    if deletions.is_torn_down_although_declared(name) and how_to_keep(document) not in clauses_of(detail):
-        return Clauses(detail, how_to_keep(document))
+    if deletions.is_torn_down_although_declared(name) and teardown.how_to_keep(document) not in clauses_of(detail):
+        return Clauses(detail, teardown.how_to_keep(document))
     return detail
 
 
@@ -174,5 +168,5 @@ def _deletion_reason(document: DesiredUnit, leaving: Leaving | None) -> str:
     if document.deletion is None:
         return ""
     reason = document.deletion.reason
-    in_words = teardown_trigger(reason).for_people  # such as "its teardown was requested"
+    in_words = teardown.teardown_trigger(reason).for_people  # such as "its teardown was requested"
     return Clauses(Phrase(f"deleted ({reason})", for_people=in_words))

@@ -28,21 +28,12 @@ from nyl.engine.prepare.content import rooted
 from nyl.engine.prepare.previews import hidden_states
 from nyl.engine.prepare.recorded_units import RecordedUnit
 from nyl.engine.prepare.states import ReadState
+from nyl.engine.rules import previews
 from nyl.engine.rules.attempts import attempts_of, for_teardown, may_exist, teardown_inputs
 from nyl.engine.rules.claim_conflicts import unreadable_error
 from nyl.engine.rules.claims import Claimant
 from nyl.engine.rules.permissions import Permission
-from nyl.engine.rules.previews import (
-    DeployedScript,
-    Teardown,
-    TeardownCandidate,
-    declared_owner_of,
-    lacks_own_name,
-    may_be_foreign,
-    may_be_own,
-    may_have_declared_owner,
-    teardown_candidates,
-)
+from nyl.engine.rules.previews import DeployedScript, Teardown, TeardownCandidate
 from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, UnitIdentity
 from nyl.units.commands.named_files import NamedFiles
@@ -188,7 +179,7 @@ class PreviewTeardowns(Struct, dict=True):
             return [TeardownCandidate(self.corrected[name])]
         self._require_declared_states(recorded)
         selected = []
-        for candidate in teardown_candidates(script, partial(self._has_other_files, recorded)):
+        for candidate in previews.teardown_candidates(script, partial(self._has_other_files, recorded)):
             commit = candidate.document.source_commit[:12]
             if reason := self._reason_to_skip(candidate.document, recorded):
                 self._warn(recorded, f"skips the teardown of commit {commit}, because {reason}")
@@ -201,7 +192,7 @@ class PreviewTeardowns(Struct, dict=True):
         if self.complete_removal is None:
             return None
         # Scripts that look shared may still select the preview's resources with a variable, such as NYL_ENVIRONMENT.
-        if not may_be_own(self._teardown_with_files(recorded, recorded.unit, follows_imports=True)):
+        if not previews.may_be_own(self._teardown_with_files(recorded, recorded.unit, follows_imports=True)):
             return None
         unit = recorded.unit
         message = (
@@ -236,13 +227,13 @@ class PreviewTeardowns(Struct, dict=True):
         teardown = self._teardown_with_files(candidate, recorded.unit)
         # Closing a pull request must not delete a resource of a declared environment. `_declared_commands` fetches the
         # states of those environments, so `may_have_declared_owner` first checks whether that is necessary.
-        if may_have_declared_owner(teardown):
-            owner = declared_owner_of(teardown, self._declared_commands)
+        if previews.may_have_declared_owner(teardown):
+            owner = previews.declared_owner_of(teardown, self._declared_commands)
             if owner is not None:
                 return f"{owner} has the same teardown"
         # An attempt often fails because it names a resource that already exists. If it has changed the teardown, the
         # new teardown therefore runs only if it contains or reads the preview's name.
-        if may_be_foreign(teardown, recorded):
+        if previews.may_be_foreign(teardown, recorded):
             return "it does not mention the preview's name"
         return None
 
@@ -286,7 +277,7 @@ class PreviewTeardowns(Struct, dict=True):
         """Raise if a declared environment's state is unreadable, and the unit's resources may belong to it."""
         if "claims" in recorded.spec:
             return
-        mentions_preview = not lacks_own_name(self._teardown_with_files(recorded, recorded.unit))
+        mentions_preview = not previews.lacks_own_name(self._teardown_with_files(recorded, recorded.unit))
         if mentions_preview:
             return
         for name, state in self._declared_states.items():

@@ -16,18 +16,8 @@ from nyl.engine.model.results import AttestationReport, AttestationStatus
 from nyl.engine.rules.drift import observation_of
 from nyl.project import resources
 from nyl.project.units import SCRIPT_KIND
-from nyl.state.model.attestations import (
-    ENVIRONMENT_SCOPE,
-    Attestation,
-    AttestationResult,
-    Attestations,
-    Subject,
-    declared_names,
-    document_for,
-    receipt_subject,
-    receipts_digest,
-    results_for,
-)
+from nyl.state.model import attestations
+from nyl.state.model.attestations import ENVIRONMENT_SCOPE, Attestation, AttestationResult, Attestations, Subject
 from nyl.state.model.documents import Data, EnvironmentRecord, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -35,7 +25,9 @@ from nyl.state.model.snapshot import StateSnapshot
 def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
     """Return the status of a stored unit's declared attestations, or else of those that its driver reported."""
     desired = snapshot.desired.get(unit)
-    document = document_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
+    document = attestations.document_for(
+        snapshot.attestations.get(unit), attestations.receipt_subject(snapshot.observed.get(unit))
+    )
     declared = declared_attestation_reports(desired.spec, document, desired.unit.kind) if desired else ()
     return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
 
@@ -48,9 +40,9 @@ def environment_attestation_reports(
         names = environment_attestation_names(snapshot.environment_record)
     record = snapshot.environment_record
     subject = None
-    if names and record and (receipts := receipts_digest(snapshot.observed, record.ownership)):
+    if names and record and (receipts := attestations.receipts_digest(snapshot.observed, record.ownership)):
         subject = Subject(receipts=receipts)
-    results = results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject)
+    results = attestations.results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject)
     return attestation_reports(names, results, external=names)
 
 
@@ -58,8 +50,8 @@ def declared_attestation_reports(
     spec: Data, document: Attestations | None, kind: str = ""
 ) -> tuple[AttestationReport, ...]:
     """Return the status of the attestations that a unit's spec declares, given the document for its receipt."""
-    names = declared_names(spec)
-    reports = document_reports(names, document, declared_names(spec, external=True)) if names else ()
+    names = attestations.declared_names(spec)
+    reports = document_reports(names, document, attestations.declared_names(spec, external=True)) if names else ()
     return tuple(replace(report, verifiable=may_verify(kind, spec)) for report in reports)
 
 

@@ -19,13 +19,8 @@ from msgspec import Struct
 from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
 from nyl.engine.model.stops import DRIFT, Cause, GrantedOptions, Stop
-from nyl.engine.rules.approvals import (
-    MANUAL_APPROVAL,
-    ApprovalSubject,
-    approval_covers,
-    approval_stop,
-    missing_approval,
-)
+from nyl.engine.rules import approvals
+from nyl.engine.rules.approvals import MANUAL_APPROVAL, ApprovalSubject
 from nyl.engine.rules.decision import Decision, DecisionStatus, drifted_decision
 from nyl.engine.rules.exec_repairs import repair_approval_reason
 from nyl.engine.rules.permissions import Consent, Permission
@@ -190,10 +185,10 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
     decision = replace(decision, limit=candidate.review.limit)
     stop = candidate.review.stop
     if stop is None:
-        stop = missing_approval(subject, approval, need=_approval_requirement(candidate, rules, decision))
+        stop = approvals.missing_approval(subject, approval, need=_approval_requirement(candidate, rules, decision))
     if stop is not None:
         return _stopped(candidate, decision, stop)
-    if approval_covers(subject, approval):
+    if approvals.approval_covers(subject, approval):
         return replace(decision, approval=approval)
     # A unit with `spec.approval` gets here unapproved only with `when: destructive`. It stops if its plan destroys.
     if candidate.policy is not None:
@@ -205,19 +200,19 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
 def _approval_requirement(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:
     # The execution could undo an operator's `nyl exec`. The approval must include the change digest.
     if candidate.repair is not None:
-        return approval_stop(Cause.REPAIRED, repair_approval_reason(candidate.repair))
+        return approvals.approval_stop(Cause.REPAIRED, repair_approval_reason(candidate.repair))
     if candidate.policy is not None and not candidate.policy.destructive_only:
         return MANUAL_APPROVAL
     if candidate.safe:
         return None
     # Other clones cannot see a --local run, so CI could repeat the execution.
     if rules.local and not candidate.current:
-        return approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
+        return approvals.approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
     # The unit is unsafe to repeat. If its inputs are unchanged, as with --reapply or drift, running it could repeat a
     # one-time script. An interrupted drift repair is exempt if it was found safe to retry (`recovering`).
     runs_only_for_drift = decision.drifted and not decision.recovering
     if candidate.current or runs_only_for_drift:
-        return approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
+        return approvals.approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
     return None
 
 

@@ -41,17 +41,8 @@ from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.resolution.branch_tips import newer_tip
 from nyl.engine.resolution.resolver import Resolver
-from nyl.engine.rules.ancestry import (
-    Execution,
-    PendingWork,
-    TipUnits,
-    UnitVersion,
-    invalid_tip_warning,
-    missing_changes,
-    reverted_changes,
-    superseded_error,
-    undone_work,
-)
+from nyl.engine.rules import ancestry
+from nyl.engine.rules.ancestry import Execution, PendingWork, TipUnits, UnitVersion
 from nyl.engine.rules.approvals import is_stricter
 from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.decision import DecisionStatus
@@ -164,7 +155,7 @@ class NewerTip:
             f"Source commit {self._source} is behind {self.commit}, which is invalid, so this run removes no unit from "
             f"{environment} and applies no plan that deletes or replaces resources: {problem}"
         )
-        return (invalid_tip_warning(environment, message),)
+        return (ancestry.invalid_tip_warning(environment, message),)
 
     @property
     def deletion_refusal(self) -> str:
@@ -203,7 +194,7 @@ class NewerTip:
         work = PendingWork(comparisons, deletion_kinds, self._ledger.renames)
         if tip is None:
             undone = [f"no longer declares {self._environment}"]
-            raise superseded_error(self._environment, self._source, self.commit, undone)
+            raise ancestry.superseded_error(self._environment, self._source, self.commit, undone)
         self._stop_if_undone(work, declared, self.commit)
 
     def _check_for_reverts(self, changed: list[str], deletion_kinds: Mapping[str, Kind]) -> None:
@@ -232,12 +223,12 @@ class NewerTip:
             if newer is not None and is_stricter(newer.approval, approval):
                 changes.append(f"changes `spec.approval` of {name}")
         if changes:
-            raise superseded_error(self._environment, self._source, self.commit, changes)
+            raise ancestry.superseded_error(self._environment, self._source, self.commit, changes)
 
     def _stop_if_undone(self, work: PendingWork, declared: TipUnits, commit: str) -> None:
-        undone = undone_work(work, declared)
+        undone = ancestry.undone_work(work, declared)
         if undone:
-            raise superseded_error(self._environment, self._source, commit, undone)
+            raise ancestry.superseded_error(self._environment, self._source, commit, undone)
 
     def _tip_declarations(self, tip: OwnInputs | None, teardowns: list[DesiredUnit]) -> TipUnits:
         """Return what the tip declares, and which of the units to be torn down it retains. Raises NylError."""
@@ -286,7 +277,7 @@ class NewerTip:
         deployed = self._own.deployed_version(name, self._ledger)
         if deployed is None:
             return ()
-        return missing_changes(deployed, self._own.version(name), later.version(name))
+        return ancestry.missing_changes(deployed, self._own.version(name), later.version(name))
 
     def _input_files(self, names: list[str]) -> set[str] | None:
         """Return the files of the units' deployed, new and tip versions, or None if a fingerprint may read any."""
@@ -330,7 +321,7 @@ class NewerTip:
         if comparison.reverted:
             return comparison
         # 3. A file or field is back at its version in an undeployed commit, as when `size` goes 1, 2, 3 and back to 2.
-        reverted = reverted_changes(earlier_versions, source, later)
+        reverted = ancestry.reverted_changes(earlier_versions, source, later)
         if not reverted:
             # 4. Single lines are restored, while other edits to the same file or field remain.
             reverted = self._reverted_lines(name, earlier, between, commit)

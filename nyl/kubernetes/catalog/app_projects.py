@@ -15,14 +15,8 @@ from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.kubernetes.catalog.objects import (
-    ARGOCD_API_VERSION,
-    RESOURCES_FINALIZER,
-    CatalogContext,
-    argocd_object,
-    destination,
-    without_repeats,
-)
+from nyl.kubernetes.catalog import objects
+from nyl.kubernetes.catalog.objects import ARGOCD_API_VERSION, RESOURCES_FINALIZER, CatalogContext
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import ApplicationGroup, AppProjectDefinition, ProjectManagement, ProjectTemplate
 
@@ -60,7 +54,7 @@ def project_name(context: CatalogContext, group: ApplicationGroup) -> str:
 
 def _project_from_template(context: CatalogContext, group: ApplicationGroup, template: ProjectTemplate) -> Manifest:
     group_namespace = (group.destination_namespace,) if group.destination_namespace else ()
-    namespaces = without_repeats((*template.destination_namespaces, *group_namespace))
+    namespaces = objects.without_repeats((*template.destination_namespaces, *group_namespace))
     if not namespaces:
         raise NylError(
             Code.RESOURCE_INVALID,
@@ -69,7 +63,7 @@ def _project_from_template(context: CatalogContext, group: ApplicationGroup, tem
             "set `spec.projectTemplate.destinationNamespaces` or `spec.destinationNamespace`",
             location=group.location,
         )
-    cluster = destination(context.cluster.destination)
+    cluster = objects.destination(context.cluster.destination)
     generated_kinds = (_NAMESPACE_KIND,) if group.namespace.create else ()
     source_namespaces = template.source_namespaces
     if source_namespaces is None:
@@ -78,7 +72,7 @@ def _project_from_template(context: CatalogContext, group: ApplicationGroup, tem
         "sourceRepos": [context.repository],
         **({"sourceNamespaces": list(source_namespaces)} if source_namespaces else {}),
         "destinations": [{**cluster, "namespace": namespace} for namespace in namespaces],
-        "clusterResourceWhitelist": without_repeats((*template.cluster_resource_whitelist, *generated_kinds)),
+        "clusterResourceWhitelist": objects.without_repeats((*template.cluster_resource_whitelist, *generated_kinds)),
     }
     if template.namespace_resource_whitelist is not None:
         spec["namespaceResourceWhitelist"] = list(template.namespace_resource_whitelist)
@@ -116,8 +110,8 @@ def _project_with_finalizer(
     metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location
 ) -> Manifest:
     """Build an AppProject whose deletion waits for its Applications. Argo CD needs the project to delete them."""
-    finalizers = without_repeats((*(metadata.get("finalizers") or ()), RESOURCES_FINALIZER))
-    return argocd_object("AppProject", {**metadata, "finalizers": finalizers}, spec, origin, at)
+    finalizers = objects.without_repeats((*(metadata.get("finalizers") or ()), RESOURCES_FINALIZER))
+    return objects.argocd_object("AppProject", {**metadata, "finalizers": finalizers}, spec, origin, at)
 
 
 def _definition(context: CatalogContext, group: ApplicationGroup) -> AppProjectDefinition:

@@ -14,14 +14,9 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.kubernetes.expansion import chart_references
 from nyl.kubernetes.expansion.chart_archives import CHART_FILE, ChartContent, packed, unpacked
-from nyl.kubernetes.expansion.chart_references import (
-    ChartOrigin,
-    ChartReference,
-    chart_reference,
-    is_exact_version,
-    is_single_version,
-)
+from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReference
 from nyl.kubernetes.expansion.local_charts import ARCHIVES, FoundChart
 from nyl.kubernetes.model.yaml_reading import read_values
 from nyl.project.files.paths import local_path
@@ -133,15 +128,15 @@ def _dependency_reference(
         # In a local reference, a leading `/` means the repository's root.
         return replace(parent, name=path) if parent.is_remote else ChartReference(ChartOrigin.LOCAL, f"/{path}")
     repository = locked.repository if declared.repository.startswith(_ALIAS_PREFIXES) else declared.repository
-    version = declared.version if is_exact_version(declared.version) else locked.version
+    version = declared.version if chart_references.is_exact_version(declared.version) else locked.version
     remote_fix = "use the packaged chart from its chart repository"
-    if not is_single_version(version) or repository.startswith(_ALIAS_PREFIXES):
+    if not chart_references.is_single_version(version) or repository.startswith(_ALIAS_PREFIXES):
         fix = remote_fix if parent.is_remote else "run `helm dependency update` and commit Chart.lock"
         raise NylError(Code.CHART_UNPINNED, f"{subject} (version {version!r}) is not locked in Chart.lock.", fix)
     if not repository.startswith(("https://", "http://", "oci://")):
         fix = remote_fix if parent.is_remote else "run `helm dependency build` and commit the charts/ directory"
         raise NylError(Code.CHART_REFERENCE, f"{subject} is not in an https://, oci:// or file:// repository.", fix)
-    return chart_reference(repository, declared.name, version)
+    return chart_references.chart_reference(repository, declared.name, version)
 
 
 def _with_subchart(chart: FoundChart, subchart: FoundChart, declared: _Dependency) -> FoundChart:

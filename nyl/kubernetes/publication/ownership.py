@@ -30,6 +30,7 @@ from nyl.kubernetes.declared.cluster_routes import ClusterRoute, SharedContext, 
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree
+from nyl.kubernetes.publication import shared_deletions
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.publication.neighbour_moves import (
@@ -41,13 +42,7 @@ from nyl.kubernetes.publication.neighbour_moves import (
 )
 from nyl.kubernetes.publication.neighbours import NO_FILES, DeclaredTarget, Neighbour, was_for_another_cluster
 from nyl.kubernetes.publication.publish import update_warnings
-from nyl.kubernetes.publication.shared_deletions import (
-    KEEP_ANNOTATION,
-    ORPHAN_POLICY,
-    as_error,
-    check_with_namespace_users,
-    namespace_removal_errors,
-)
+from nyl.kubernetes.publication.shared_deletions import KEEP_ANNOTATION, ORPHAN_POLICY
 from nyl.kubernetes.publication.tree_update import TreeUpdate
 
 _KEEP_VOLUMES = (
@@ -98,14 +93,14 @@ def checked_update(
     deployed = NO_FILES if has_other_cluster or _changes_destination(old, new) else old
     conflicts = list(_Comparison(tree, deployed, new, neighbours).diagnostics())
 
-    errors = namespace_removal_errors(old, new, neighbours, ignored=deployed.objects)
+    errors = shared_deletions.namespace_removal_errors(old, new, neighbours, ignored=deployed.objects)
     errors += [conflict for conflict in conflicts if conflict.severity is Severity.ERROR]
     # The usual warnings about an update also consider the neighbours' objects in each Namespace that it removes.
-    warnings = check_with_namespace_users(
+    warnings = shared_deletions.check_with_namespace_users(
         lambda users: update_warnings(tree, published, update, declarations, users), neighbours, deployed.objects
     )
     warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
-    return CheckedUpdate(replace(update, losses=tuple(map(as_error, errors))), warnings)
+    return CheckedUpdate(replace(update, losses=tuple(map(shared_deletions.as_error, errors))), warnings)
 
 
 class _Comparison(Struct, frozen=True):

@@ -23,16 +23,8 @@ from nyl.kubernetes.catalog.options import SYNC_OPTIONS
 from nyl.kubernetes.catalog.project_rules import violations
 from nyl.kubernetes.model.layout import PLACEHOLDER
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
-from nyl.kubernetes.publication.applications import (
-    BOOTSTRAP_COMMAND,
-    TreeApplication,
-    TreeFiles,
-    catalog_deletion_command,
-    confirming_command,
-    is_deleted_with,
-    is_lost,
-    orphaning_command,
-)
+from nyl.kubernetes.publication import applications
+from nyl.kubernetes.publication.applications import BOOTSTRAP_COMMAND, TreeApplication, TreeFiles
 from nyl.kubernetes.publication.namespaces import OtherUsers, namespace_warnings, no_other_users, used_namespaces
 
 _DATA_KIND_PREFIXES = ("Persistent", "Stateful", "Namesp")
@@ -105,7 +97,7 @@ def move_warnings(
     at_risk_by_new_owner: dict[str, list[ObjectIdentity]] = {}
     for path, manifest in old.manifests(moved).items():
         # An object with `generateName` is recreated by each sync, so it does not move.
-        if is_lost(manifest, application, successor) and not manifest.identity.is_generated:
+        if applications.is_lost(manifest, application, successor) and not manifest.identity.is_generated:
             at_risk_by_new_owner.setdefault(moved[path], []).append(manifest.identity)
     for new_owner, objects in at_risk_by_new_owner.items():
         yield _move_warning(application, new_owner, objects, remains=successor is not None)
@@ -153,7 +145,7 @@ def overlap_warning(other: TreeFiles, new: TreeFiles, *, has_central_argocd: boo
     steps = []
     for application in other.applications.values():
         if application.is_catalog and application.file not in new.paths:
-            steps.append(f"delete the old catalog with `{catalog_deletion_command(application)}`")
+            steps.append(f"delete the old catalog with `{applications.catalog_deletion_command(application)}`")
     steps.extend(_bootstrap_steps(new))
     return _warning(
         Code.APPLICATION_SHARED,
@@ -188,7 +180,7 @@ def _missing_catalog_warnings(new: TreeFiles, application: TreeApplication) -> I
 
 
 def _removed_catalog_warning(catalog: TreeApplication, new: TreeFiles) -> Diagnostic:
-    steps = [f"before publishing, run `{catalog_deletion_command(catalog)}`", *_bootstrap_steps(new)]
+    steps = [f"before publishing, run `{applications.catalog_deletion_command(catalog)}`", *_bootstrap_steps(new)]
     risk = "deletes every workload with it" if catalog.cascades else "stops syncing it"
     return _warning(
         Code.REMOVAL_BLOCKED,
@@ -234,7 +226,7 @@ def _permission_warnings(old: TreeFiles, new: TreeFiles, application: TreeApplic
         return
     definition = old.manifests([application.file])[application.file]
     objects = old.manifests(old.contents[application].values()).values()
-    to_delete = [manifest.identity for manifest in objects if is_deleted_with(application, manifest)]
+    to_delete = [manifest.identity for manifest in objects if applications.is_deleted_with(application, manifest)]
     # The keys are phrases such as "kind Namespace".
     denied = dict(violations(project.value["spec"], definition, project.identity.namespace, to_delete))
     if to_delete and denied:
@@ -298,11 +290,11 @@ def _move_warning(
 
 
 def _confirm_command(application: TreeApplication) -> str:
-    return confirming_command(application.namespace, application.name)
+    return applications.confirming_command(application.namespace, application.name)
 
 
 def _orphan_command(application: TreeApplication) -> str:
-    return orphaning_command(application.namespace, application.name)
+    return applications.orphaning_command(application.namespace, application.name)
 
 
 def _listed(manifests: Iterable[Manifest]) -> str:

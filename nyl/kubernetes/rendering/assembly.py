@@ -20,15 +20,8 @@ from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.kubernetes.catalog.namespaces import ManagedNamespace, NamespaceUser, authored_namespaces, managed_namespaces
 from nyl.kubernetes.inputs.resolution import ResolvedInputs
 from nyl.kubernetes.inputs.sources import check_path
-from nyl.kubernetes.model.layout import (
-    PLACEHOLDER,
-    RenderedRelease,
-    catalog_path,
-    content_facts,
-    dedicated_folder,
-    file_facts,
-    manifest_path,
-)
+from nyl.kubernetes.model import layout
+from nyl.kubernetes.model.layout import PLACEHOLDER, RenderedRelease
 from nyl.kubernetes.model.manifests import Manifest, digest_of
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree, path_collisions
@@ -106,10 +99,10 @@ class TreeAssembly(Struct, frozen=True):
         cache = self._declared.session.known
         files = _serialize_objects(cache, generated)
         for state_file in self.inputs.state_files:
-            files[state_file.path] = _File(content_facts(state_file.content), state_file.content)
+            files[state_file.path] = _File(layout.content_facts(state_file.content), state_file.content)
         # Argo CD cannot sync an Application whose directory is missing, so an empty one gets a `.gitkeep`.
         for folder in self._empty_folders(generated):
-            files[f"{folder}/{PLACEHOLDER}"] = _File(content_facts(b""), b"")
+            files[f"{folder}/{PLACEHOLDER}"] = _File(layout.content_facts(b""), b"")
         return files
 
     def _release_files(self) -> Iterator[tuple[str, FileFacts]]:
@@ -144,10 +137,10 @@ class TreeAssembly(Struct, frozen=True):
             managed = ()
         for namespace in managed:
             manifest = namespace.manifest()
-            yield f"{self._folder_of(namespace)}/{manifest_path(manifest.identity)}", manifest
+            yield f"{self._folder_of(namespace)}/{layout.manifest_path(manifest.identity)}", manifest
         overrides = {address: release.spec.application_override for address, release in self.releases.items()}
         for manifest in catalog_objects(self._declared, overrides, managed, problems):
-            yield catalog_path(manifest.identity), manifest
+            yield layout.catalog_path(manifest.identity), manifest
 
     def _target_name_in_fix(self) -> str | None:
         """Return the name, such as `dev`, that an error's fix replaces to suggest `shop-{{ target.metadata.name }}`."""
@@ -165,7 +158,7 @@ class TreeAssembly(Struct, frozen=True):
             yield NamespaceUser(address, declared.group, declared.document.location, namespaces, dict(authored))
 
     def _folder_of(self, namespace: ManagedNamespace) -> str:
-        return self._declared.folders[namespace.owner] if namespace.owner else dedicated_folder(namespace.name)
+        return self._declared.folders[namespace.owner] if namespace.owner else layout.dedicated_folder(namespace.name)
 
     def _source_digests(self, problems: Problems) -> dict[str, str]:
         """Return the digest of each source file. They are published as a record of the tree's origin."""
@@ -211,4 +204,4 @@ def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[
         table.put_many(fresh)
         cached.update(fresh)
     contents = {path: cached[key] for path, key in keys.items()}
-    return {path: _File(file_facts(manifests[path], content), content) for path, content in contents.items()}
+    return {path: _File(layout.file_facts(manifests[path], content), content) for path, content in contents.items()}

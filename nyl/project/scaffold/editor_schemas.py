@@ -18,15 +18,7 @@ from msgspec import Struct
 
 from nyl.core.pointers import join, lies_in
 from nyl.core.structs import replace
-from nyl.project.parsing.kind_schemas import (
-    bundle_kinds,
-    kubernetes_kinds,
-    resource_kinds,
-    resource_schema,
-    settings_schema,
-    spec_schema,
-    unit_schema,
-)
+from nyl.project.parsing import kind_schemas
 from nyl.project.parsing.values import OPTIONAL_MAPPINGS
 from nyl.project.templating.specs import text_fields
 from nyl.project.units import COMMON_REFERENCE_FIELDS, REFERENCE_KEYS, UnitKind
@@ -121,8 +113,8 @@ def resources_schema(units: Sequence[UnitKind], defaults: Mapping[str, Collectio
     """
     converter = _Converter()
     groups: dict[str, dict[str, Schema]] = {}
-    for kind in (*resource_kinds(), *kubernetes_kinds(), *bundle_kinds()):
-        schema = resource_schema(kind)
+    for kind in (*kind_schemas.resource_kinds(), *kind_schemas.kubernetes_kinds(), *kind_schemas.bundle_kinds()):
+        schema = kind_schemas.resource_schema(kind)
         references = _ENVIRONMENT_VALUES if kind.startswith("Environment") else ()
         position = _Position(schema.get("$defs", {}), _templated_fields(kind), references)
         converted = converter.share(kind, converter.convert(schema, position))
@@ -150,15 +142,18 @@ def configuration_schema(units: Sequence[UnitKind]) -> Schema:
     sections: Schema = {}
     for unit in units:
         section = sections.setdefault(unit.kind, {"type": "object", "additionalProperties": False, "properties": {}})
-        for name, field in spec_schema(unit)["properties"].items():
+        for name, field in kind_schemas.spec_schema(unit)["properties"].items():
             section["properties"][name] = _description(field)
-    schema = settings_schema()
+    schema = kind_schemas.settings_schema()
     defaults = {**schema["properties"]["units"], "properties": sections}
     return {**schema, "properties": {**schema["properties"], "units": defaults}}
 
 
 def _templated_fields(kind: str) -> tuple[str, ...]:
-    if kind in (*bundle_kinds(), "Release"):  # Jinja renders the whole file of a Release, HelmChart and the like.
+    if kind in (
+        *kind_schemas.bundle_kinds(),
+        "Release",
+    ):  # Jinja renders the whole file of a Release, HelmChart and the like.
         return ("",)
     if kind == "ApplicationGroup":
         return ("/spec",)
@@ -166,7 +161,7 @@ def _templated_fields(kind: str) -> tuple[str, ...]:
 
 
 def _unit_schema(unit: UnitKind, defaults: Collection[str], converter: "_Converter") -> Schema:
-    schema = unit_schema(unit)
+    schema = kind_schemas.unit_schema(unit)
     spec = dict(schema["properties"]["spec"])
     spec["required"] = [name for name in spec["required"] if name not in defaults]
     # nyl's schema has no pattern for the timeout, because nyl parses it after validating the spec.

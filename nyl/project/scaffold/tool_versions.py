@@ -17,15 +17,9 @@ from pathlib import PurePosixPath
 
 from msgspec import Struct
 
+from nyl.project.files import version_files
 from nyl.project.files.version_constraints import VersionRange
-from nyl.project.files.version_files import (
-    ListFiles,
-    ReadFile,
-    accepted_versions,
-    module_directory,
-    nearest_version_file,
-    required_version,
-)
+from nyl.project.files.version_files import ListFiles, ReadFile
 from nyl.project.files.version_managers import selected_versions
 
 TESTED_VERSIONS = {"OpenTofu": "1.11.5", "Terraform": "1.15.5", "Terragrunt": "1.0.6"}
@@ -83,7 +77,7 @@ def choose_versions(
     for name, spec in specs:
         # Which constraints OpenTofu obeys depends on its version, so assume that the first choice is installed.
         read_module = module_reader(kind, spec, folder, read, first_choice)
-        version = required_version(kind, spec, folder, read_module, files_in)
+        version = version_files.required_version(kind, spec, folder, read_module, files_in)
         is_enabled = bool(spec.get("enabled", True))
         if EXACT_VERSION.fullmatch(version):
             requirements.append(_Requirement(name, is_enabled, version, _releases(version)))
@@ -91,7 +85,7 @@ def choose_versions(
             # Ignore a disabled unit's constraint, so that it cannot downgrade the enabled units.
             requirements.append(_Requirement(name, is_enabled, "", _ALL_RELEASES))
         else:
-            accepted = accepted_versions(kind, spec, folder, read_module, files_in)
+            accepted = version_files.accepted_versions(kind, spec, folder, read_module, files_in)
             requirements.append(_Requirement(name, is_enabled, "", accepted))
     exact_versions = _exact_versions(requirements)
     if exact_versions and all(each.exact_version for each in requirements):
@@ -124,7 +118,7 @@ def module_reader(kind: str, spec: _Spec, folder: str, read: ReadFile, selected:
     """
     if kind != "OpenTofu":
         return read
-    own_file = nearest_version_file(kind, module_directory(spec, folder) or "", read)
+    own_file = version_files.nearest_version_file(kind, version_files.module_directory(spec, folder) or "", read)
     version = own_file.version if own_file else selected
     may_obey_tf_files = not version or _releases(version) & VersionRange.parse("< 1.12")
     if may_obey_tf_files:
@@ -159,7 +153,7 @@ def version_scalar(version: str) -> str:
 def _selected_for_all(tool: str, specs: Sequence[_Spec], folder: str, read: ReadFile) -> list[str]:
     """Return the versions that all units' modules have in a version file. The nearest file's version comes first."""
     relevant = [spec for spec in specs if spec.get("enabled", True)] or specs
-    directories = (module_directory(spec, folder) for spec in relevant)
+    directories = (version_files.module_directory(spec, folder) for spec in relevant)
     local_modules = sorted({directory for directory in directories if directory is not None}) or [folder]
     first, *others = (_selected_for_module(tool, PurePosixPath(module), folder, read) for module in local_modules)
     return [version for version in first if all(version in selected for selected in others)]

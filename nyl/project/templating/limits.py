@@ -18,14 +18,8 @@ from typing import Any
 from jinja2 import Template, Undefined, nodes
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
-from nyl.project.templating.size_estimates import (
-    MAX_SIZE,
-    TemplateLimitExceeded,
-    check_growth,
-    check_power,
-    check_product,
-    too_large,
-)
+from nyl.project.templating import size_estimates
+from nyl.project.templating.size_estimates import MAX_SIZE, TemplateLimitExceeded
 from nyl.project.templating.yaml_filters import FILTERS
 
 MAX_STEPS = 200_000
@@ -109,18 +103,18 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
                 # Estimating the size would consume an iterator before `join` reads it.
                 args = tuple(map(self._materialize, args))
                 all_inputs = args
-            check_growth(method.__name__, subject, all_inputs)
+            size_estimates.check_growth(method.__name__, subject, all_inputs)
         return self._charge_result(super().call(context, obj, *args, **kwargs))
 
     def call_binop(self, context: Any, operator: str, left: Any, right: Any) -> Any:
         """Evaluate an intercepted operator, within the limits."""
         if operator == "*":
-            check_product(left, right)
+            size_estimates.check_product(left, right)
         elif operator == "**":
-            check_power(left, right)
+            size_estimates.check_power(left, right)
         elif operator == "%" and isinstance(left, str | bytes):
             self._charge_inputs((right,))
-            check_growth("%", left, right if isinstance(right, tuple) else (right,))
+            size_estimates.check_growth("%", left, right if isinstance(right, tuple) else (right,))
         return self._charge_result(super().call_binop(context, operator, left, right))
 
     def getitem(self, obj: Any, argument: Any) -> Any:
@@ -158,7 +152,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
             value_index = 1 if hasattr(function, "jinja_pass_arg") else 0
             value = args[value_index] if len(args) > value_index else None
             parameters = args[value_index + 1 :]
-            check_growth("%" if name == "format" else name, value, (*parameters, *kwargs.values()))
+            size_estimates.check_growth("%" if name == "format" else name, value, (*parameters, *kwargs.values()))
             if name == "sum":
                 # `sum(attribute, start=[])` adds lists. It copies the result for each item, which takes quadratic time.
                 start = parameters[1] if len(parameters) > 1 else kwargs.get("start", 0)
@@ -185,7 +179,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
             items = [self.getitem(item, attribute) for item in items]
         self._charge_inputs((items,))
         texts = [str(item) for item in items]
-        check_growth("join", str(separator), (texts,))
+        size_estimates.check_growth("join", str(separator), (texts,))
         return str(self._charge_result(str(separator).join(texts)))
 
     def _materialize(self, value: Any) -> Any:
@@ -223,7 +217,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         """Charge steps in proportion to a computed value's length, count its memory, and return it."""
         if isinstance(value, str | bytes | list | tuple | dict | set):
             if len(value) > MAX_SIZE:
-                raise too_large()
+                raise size_estimates.too_large()
             self._add_steps(len(value) // _RESULT_LENGTH_PER_STEP)
             self.allocate(value)
         return value
@@ -275,5 +269,5 @@ def _step_cost(value: Any) -> int:
             size += len(item)
             queue.extend(item)
         if size > MAX_SIZE:
-            raise too_large()
+            raise size_estimates.too_large()
     return value_count // _SCANNED_VALUES_PER_STEP + size // _SCANNED_CHARACTERS_PER_STEP
