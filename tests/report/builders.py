@@ -6,15 +6,13 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.engine.model.results import Action, EnvironmentReport, LeavingReason, Report, ReportKind, Result, UnitReport
-from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, Cause, NeededOptions, Stop
 
 RUN = "01a1732a-44de-7b8d-90ca-4602a61d3a51"
 NEW = Clauses(NO_RECEIPT)
 CHANGED = Clauses(INPUTS_CHANGED)
 REMOVED = Clauses(LeavingReason.REMOVED.phrase)
-PLAN_APPROVAL = Stop(
-    Cause.APPROVAL, "it needs an approval of this change", GrantedOptions(approval=True, has_plan=True)
-)
+PLAN_APPROVAL = Stop(Cause.APPROVAL, "it needs an approval of this change", NeededOptions(approval=True, has_plan=True))
 
 
 def reconciled(*units: UnitReport, **fields: Any) -> Report:
@@ -33,7 +31,7 @@ def unit(name: str, verdict: Any = Result.CURRENT, **fields: Any) -> UnitReport:
 def leaver(name: str) -> UnitReport:
     """A removed unit whose planned teardown needs --allow-teardown."""
     detail = Sentence("needs ", Phrase("--allow-teardown", in_workflow="an approval"))
-    stop = Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=GrantedOptions(teardown=True))
+    stop = Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=NeededOptions(teardown=True))
     return unit(name, Action.TEARDOWN, reason=REMOVED, detail=detail, stop=stop)
 
 

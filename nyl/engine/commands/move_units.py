@@ -30,7 +30,8 @@ from nyl.engine.prepare.states import States, ledger_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.former_units import as_moved, without_recorded
 from nyl.engine.rules.holds import apply_hold
-from nyl.engine.rules.ledger import changed_documents, with_replaced_attempts
+from nyl.engine.rules.ledger import with_inherited_attempts
+from nyl.engine.rules.ledger_changes import changed_documents
 from nyl.engine.rules.lifecycle import is_requested_or_started, mark_retained
 from nyl.engine.rules.renames import is_replaceable
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, operate_on
@@ -137,7 +138,7 @@ class _UnitMove(Struct, frozen=True):
         self._check(old_state, new_state)
         # Suppose that `db` has already run in the new environment with other inputs, and failed. That attempt may have
         # changed the resources, so the moved `db` inherits it.
-        incoming = with_replaced_attempts(renamed, new_state, self.units)
+        incoming = with_inherited_attempts(renamed, new_state, self.units)
         desired = {}
         for unit in self.units:
             moved = incoming.desired[unit]

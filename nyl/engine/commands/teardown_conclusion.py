@@ -25,7 +25,8 @@ from nyl.engine.removal.rename_warnings import moved_warning
 from nyl.engine.removal.teardown_reports import run_rows
 from nyl.engine.removal.teardown_warnings import deletion_warnings
 from nyl.engine.rules.holds import DeclaredKinds
-from nyl.engine.rules.ledger import Ledger, consumed_refs, imported_record
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.ledger_changes import consumed_refs, imported_record
 from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.run.commit_messages import describe_breaks, summary
 from nyl.engine.run.conclusion import ledger_transition

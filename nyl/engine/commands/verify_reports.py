@@ -15,7 +15,7 @@ from nyl.core.sentences import REASON, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands.verify_results import INCONCLUSIVE_FINDINGS
 from nyl.engine.model.results import EnvironmentReport, Finding, UnitReport
-from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.rules.drift import DRIFTED
 from nyl.engine.rules.next_steps import execution_step
 from nyl.engine.rules.pause_messages import pause_warning, resume_step
@@ -152,7 +152,7 @@ def _drift_fix(drifted: DriftedUnit) -> str:
         resume = command("resume", environment, unit=unit)
         return Sentence(_KEEP_CHANGE, " first; run ", resume, " to allow the repair")
     # The options, such as --approve, that a person must grant before a reconcile repairs the unit.
-    options_to_grant = GrantedOptions(
+    options_to_grant = NeededOptions(
         approval=drifted.needs_approval,
         reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,
         has_plan=drifted.has_plan,

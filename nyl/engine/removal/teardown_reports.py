@@ -18,7 +18,7 @@ from nyl.engine.execution.agenda import Ended
 from nyl.engine.execution.run_rows import finished_row, imported_row, with_stopped_plan
 from nyl.engine.execution.unit_reports import condition_stop
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
-from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.removal.deletions import Deletions
 from nyl.engine.rules.conditions import hold_stop
 from nyl.engine.rules.decision import is_uncertain
@@ -87,7 +87,7 @@ def _finished_row(deletions: Deletions, ended: Ended, decision: TeardownDecision
         row = replace(row, detail=ended.error or ended.outcome.incomplete)
     # The failed teardown destroyed nothing, so the next run may try again without `nyl recover` or any option.
     if row.stop is not None and ended.unit in deletions.failed_before_start:
-        row = replace(row, retryable=True, stop=replace(row.stop, lifted_by=GrantedOptions()))
+        row = replace(row, retryable=True, stop=replace(row.stop, lifted_by=NeededOptions()))
     return row
 
 
@@ -100,7 +100,7 @@ def _unstarted_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitR
     row = decided_row(deletions, name, verdict, detail)
     row = replace(row, stop=row.stop or _stop_of_waiting_teardown(observed))
     if is_ready and why_unstarted:
-        return replace(row, stop=Stop(Cause.RUN_STOPPED, why_unstarted, lifted_by=GrantedOptions()))
+        return replace(row, stop=Stop(Cause.RUN_STOPPED, why_unstarted, lifted_by=NeededOptions()))
     condition = observed.condition if observed else None
     if verdict is Result.FAILED and condition is not None:
         return replace(row, category=condition.category, retryable=condition.retryable)

@@ -19,14 +19,14 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Clauses, phrased
 from nyl.engine.model.selectors import unit_option
-from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.plan_stops import plan_differs
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 
 COPIED_DIGESTS = "NYL_COPIED_DIGESTS"
 """The variable that lists the units, as `ENV/UNIT`, whose approved digest CI copied from a plan."""
-MANUAL_APPROVAL = Stop(Cause.APPROVAL, "it needs an approval (approval: manual)", GrantedOptions(approval=True))
+MANUAL_APPROVAL = Stop(Cause.APPROVAL, "it needs an approval (approval: manual)", NeededOptions(approval=True))
 
 
 class ApprovalSubject(Struct, frozen=True):
@@ -173,7 +173,7 @@ def is_stricter(policy: ApprovalPolicy | None, other: ApprovalPolicy | None) -> 
 
 def approval_stop(cause: Cause, text: str) -> Stop:
     """Return a stop that the user can end with --approve."""
-    return Stop(cause, text, GrantedOptions(approval=True))
+    return Stop(cause, text, NeededOptions(approval=True))
 
 
 def approve_option(unit: str, policy: ApprovalPolicy | None = None, digest: str | None = None) -> str:

@@ -22,7 +22,7 @@ from msgspec import Struct
 from nyl.core.sentences import Clauses, Phrase
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, NOT_EVALUATED, Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, NOT_EVALUATED, Cause, NeededOptions, Stop
 from nyl.engine.rules.dependency_runs import rerun_reason
 from nyl.engine.rules.permissions import Consent, Permission
 from nyl.state.model.documents import Condition, ConditionState, InputRecord, ObservedUnit, Receipt, Work
@@ -206,7 +206,7 @@ def failure_stop(reason: str, category: str | None, *, retryable: bool | None) -
     """Return the stop for a failed execution or teardown. Unless it is retryable, it needs `nyl recover`."""
     cause = Cause.POLICY_DENIED if category == FailureCategory.POLICY else Cause.FAILED
     # Empty options mean that a plain reconcile retries the unit, and None that no reconcile does.
-    lifted_by = GrantedOptions() if retryable else None
+    lifted_by = NeededOptions() if retryable else None
     return with_terraform_failure_flags(Stop(cause, reason, lifted_by), category)
 
 
@@ -228,7 +228,7 @@ def uncertain_decision(reason: str) -> Decision:
     return Decision(DecisionStatus.UNCERTAIN, reason, stop=Stop(Cause.UNCERTAIN, reason))
 
 
-def drifted_decision(reason: str, lifted_by: GrantedOptions) -> Decision:
+def drifted_decision(reason: str, lifted_by: NeededOptions) -> Decision:
     """Return the decision for a unit whose drift only a run with the options `lifted_by` repairs."""
     return Decision(DecisionStatus.DRIFTED, reason, drifted=True, stop=Stop(Cause.DRIFTED, reason, lifted_by))
 

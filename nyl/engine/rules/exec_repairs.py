@@ -16,7 +16,7 @@ from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.engine.model.selectors import no_such_unit
-from nyl.engine.model.stops import GrantedOptions
+from nyl.engine.model.stops import NeededOptions
 from nyl.engine.rules.next_steps import approving
 from nyl.project.units import TERRAFORM_KINDS, ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Repair
@@ -121,7 +121,7 @@ def repair_of(observed: ObservedUnit | None) -> Repair | None:
 
 def repair_approval_warning(environment: str, unit: str, repair: Repair) -> Diagnostic:
     """Build the warning that a resumed unit requires approval."""
-    approve = approving(command("reconcile", environment), unit, GrantedOptions(approval=True, has_plan=True))
+    approve = approving(command("reconcile", environment), unit, NeededOptions(approval=True, has_plan=True))
     return Diagnostic(
         Code.APPROVAL_MISSING,
         f"unit {unit} of {environment} requires approval before it runs again: {repair_approval_reason(repair)}",

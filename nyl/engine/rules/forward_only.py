@@ -14,7 +14,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.manual import IF_REWRITTEN
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command, phrased
-from nyl.engine.model.stops import DRIFT, GrantedOptions
+from nyl.engine.model.stops import DRIFT, NeededOptions
 from nyl.engine.rules.decision import Decision, DecisionStatus, drifted_decision, is_uncertain, uncertain_decision
 from nyl.engine.rules.execution_key import defines_field
 from nyl.project.units import is_forward_only
@@ -59,7 +59,7 @@ def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, 
             return uncertain_decision(observed.condition.reason)
         reason = Clauses(reason, f"a later execution failed: {observed.condition.reason}")
     if drift is not None:
-        options_needed_to_run = GrantedOptions(reapply=True)
+        options_needed_to_run = NeededOptions(reapply=True)
         return drifted_decision(Clauses(DRIFT, reason), options_needed_to_run)
     return Decision(DecisionStatus.CURRENT, reason)
 

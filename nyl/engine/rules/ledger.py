@@ -11,16 +11,14 @@ Suppose that a run executes `db`, whose output `app` reads. The new receipt is n
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
-from typing import TypeVar
 
 from msgspec import Struct, field
 
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import has_attempt, inherit_attempts, predates_empty_secret_check, without_void_attempts
+from nyl.engine.rules.attempts import has_attempt, inherit_attempts, predates_empty_secret_check
 from nyl.engine.rules.attestations import Dependencies, UnitAttestations
-from nyl.engine.rules.dead_run_entries import reconciled_commits, sort_runs
+from nyl.engine.rules.dead_run_entries import sort_runs
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, held_without_incarnation
-from nyl.engine.rules.import_decisions import runs_needed
 from nyl.engine.rules.lifecycle import after_removal
 from nyl.engine.rules.plan_stops import LimitExceeded
 from nyl.engine.rules.takeover import Takeover
@@ -30,19 +28,15 @@ from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
     Data,
     DesiredUnit,
-    EnvironmentRecord,
     Hold,
     LifecycleState,
     ObservedUnit,
     Provenance,
-    SourceOverride,
 )
 from nyl.state.model.renaming import Renaming
-from nyl.state.model.snapshot import Consumption, StateSnapshot, Transition
+from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import InspectOutcome
-
-_T = TypeVar("_T")
 
 
 class LookAlike(Struct, frozen=True):
@@ -275,13 +269,13 @@ class Ledger(Struct, dict=True):
         renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
         new_names = self.renames.values()
         # If `db` becomes `store`, the state may already have a `store`. Keep that record's attempts and its hold.
-        renamed = with_replaced_attempts(renamed, snapshot, new_names)
+        renamed = with_inherited_attempts(renamed, snapshot, new_names)
         overwritten = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
         kept_holds = {document.unit.name: document.hold for document in overwritten if document.hold}
         return replace(self, snapshot=renamed, before_renames=snapshot, holds=kept_holds | self.holds)
 
 
-def with_replaced_attempts(after: StateSnapshot, before: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
+def with_inherited_attempts(after: StateSnapshot, before: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
     """Keep the attempts and failures of the records that a rename replaces. `units` are the new names.
 
     Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added. In the state
@@ -298,78 +292,3 @@ def with_replaced_attempts(after: StateSnapshot, before: StateSnapshot, units: I
         if inherited is not None:
             observed[unit] = inherited
     return replace(after, desired=desired, observed=observed)
-
-
-def written_documents(ledger: Ledger) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
-    """Return the documents that differ from the snapshot, with None for deleted ones."""
-    snapshot = ledger.snapshot
-    deleted = (name for name in ledger.dropped if name in snapshot.desired and name not in ledger.desired)
-    desired: dict[str, DesiredUnit | None] = dict.fromkeys(deleted)
-    # A document lists the attempts since the unit's receipt. They are void once the unit has succeeded again.
-    latest = {name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.desired.items()}
-    desired |= {name: doc for name, doc in latest.items() if snapshot.desired.get(name) != doc}
-
-    observed: dict[str, ObservedUnit | None] = {name: None for name in ledger.dropped if name in snapshot.observed}
-    results = {name: result.observed for name, result in ledger.results.items() if not result.removed}
-    for name, result in results.items():
-        # A missing document counts as an empty one, so an empty result creates no file.
-        empty = ObservedUnit(result.unit)
-        if snapshot.observed.get(name, empty) != result:
-            observed[name] = result
-    return desired, observed
-
-
-def with_renames(transition: Transition, ledger: Ledger) -> Transition:
-    """Extend a transition so that it also moves the files of renamed units."""
-    stored = ledger.before_renames
-    renamed = ledger.snapshot
-    if stored is None:
-        return transition
-    new_names = ledger.renames.values()
-    observations = {
-        unit: {**renamed.observations.get(unit, {}), **transition.observations.get(unit, {})} for unit in new_names
-    }
-    return replace(
-        transition,
-        desired=changed_documents(stored.desired, {**renamed.desired, **transition.desired}),
-        observed=changed_documents(stored.observed, {**renamed.observed, **transition.observed}),
-        artifacts={**transition.artifacts, **{unit: ledger.facts_of(unit).artifacts for unit in new_names}},
-        observations={**transition.observations, **observations},
-        attestations=changed_documents(stored.attestations, {**renamed.attestations, **transition.attestations}),
-    )
-
-
-def changed_documents(before: Mapping[str, _T], after: Mapping[str, _T | None]) -> dict[str, _T | None]:
-    """Return the documents that differ, by unit; None for a deleted one."""
-    return {unit: after.get(unit) for unit in {**before, **after} if before.get(unit) != after.get(unit)}
-
-
-def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> EnvironmentRecord | None:
-    """Return the environment's record with the source commit of the last imported reconcile, or None if unchanged.
-
-    Pass `override` if an earlier run, such as the dead one, chose its commit with --source. The new record then says
-    that the imported commit is an override, and not an ordinary deployment.
-    """
-    record = ledger.snapshot.environment_record
-    commits = reconciled_commits(ledger.takeover.runs)
-    if record is None or not commits:
-        return None
-    if commits[-1] == record.source_commit:
-        return None
-    if override is not None:
-        override = replace(override, source_commit=commits[-1])
-    return replace(record, source_commit=commits[-1], override=override)
-
-
-def consumed_refs(ledger: Ledger, run: str) -> Consumption:
-    """Return the refs of dead runs that `run` deletes with its transition commit.
-
-    If `db` is still uncertain, `nyl recover --accept` needs the result that a dead run has for it. That run's ref is
-    deleted too, but a copy remains as an *evidence ref* until no uncertain unit needs it.
-    """
-    snapshot = ledger.snapshot
-    latest_observed = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}
-    runs_to_keep_as_evidence = runs_needed(ledger.takeover.runs, latest_observed)
-    evidence_to_delete = frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, latest_observed)
-    runs_to_delete = frozenset(snapshot.runs) - {run}
-    return Consumption(runs=runs_to_delete, retired=runs_to_keep_as_evidence, evidence=evidence_to_delete)

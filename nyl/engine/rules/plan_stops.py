@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.model.stops import NEW_DIGEST, Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import NEW_DIGEST, Cause, NeededOptions, Stop
 from nyl.engine.rules.ceilings import (
     Ceiling,
     describe_excess,
@@ -43,7 +43,7 @@ NOT_REVIEWED = "not covered by the reviewed plan"
 UNSEEN_TEARDOWN = "no one has seen its teardown"
 
 
-_APPROVAL_OF_PLAN = GrantedOptions(approval=True, has_plan=True)
+_APPROVAL_OF_PLAN = NeededOptions(approval=True, has_plan=True)
 
 
 def check_change(planned: Planned, permission: Permission, policies: "Sequence[PolicyResult]" = ()) -> Stop | None:

@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
-from nyl.engine.model.stops import DRIFT, Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import DRIFT, Cause, NeededOptions, Stop
 from nyl.engine.rules import approvals
 from nyl.engine.rules.approvals import MANUAL_APPROVAL, ApprovalSubject
 from nyl.engine.rules.decision import Decision, DecisionStatus, drifted_decision
@@ -122,7 +122,7 @@ def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
     if repair is None or decision.status is not DecisionStatus.READY:
         return decision
     # After `nyl exec`, the unit needs an approval with a change digest, whatever its key is.
-    approval_with_digest = GrantedOptions(approval=True, has_plan=True)
+    approval_with_digest = NeededOptions(approval=True, has_plan=True)
     return _awaiting(decision, Stop(Cause.REPAIRED, repair_approval_reason(repair), approval_with_digest))
 
 
@@ -165,7 +165,7 @@ def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
     reason = Sentence(DRIFT, details)
     rerun = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
     needs_approval = rerun.stop is not None
-    reapply_options = _options_for_unit(candidate, GrantedOptions(approval=needs_approval), reapply=True)
+    reapply_options = _options_for_unit(candidate, NeededOptions(approval=needs_approval), reapply=True)
     # --unit excludes the repair. The receipt stays readable, so that the drift does not block a selected consumer.
     if rules.only is not None and candidate.unit not in rules.only:
         return drifted_decision(reason, reapply_options)
@@ -227,7 +227,7 @@ def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
     return _awaiting(decision, stop)
 
 
-def _options_for_unit(candidate: Candidate, options: GrantedOptions, *, reapply: bool) -> GrantedOptions:
+def _options_for_unit(candidate: Candidate, options: NeededOptions, *, reapply: bool) -> NeededOptions:
     """Complete the options that a message advises for a stopped unit, with --reapply and the digest to approve."""
     return replace(options, reapply=reapply, has_plan=options.has_plan or candidate.has_plan, inputs=candidate.key)
 

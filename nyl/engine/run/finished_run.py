@@ -29,7 +29,8 @@ from nyl.engine.removal.teardown_reports import dead_run_rows, run_rows
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.declarations import RecordedKinds
-from nyl.engine.rules.ledger import Ledger, consumed_refs
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.ledger_changes import consumed_refs
 from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.rules.run_options import RunOptions
 from nyl.engine.run.pauses import PauseChange

@@ -6,7 +6,7 @@ from nyl.core.diagnostics import NylError, Severity
 from nyl.core.structs import replace
 from nyl.engine.execution.approvals import Approvable, approval_warnings, bind_approvals, check_named
 from nyl.engine.model.results import Result, UnitReport
-from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.decision import Decision, DecisionStatus
@@ -27,7 +27,7 @@ def among(
 ) -> Approvable:
     """The unit `db` in its initial state, and units that leave."""
     resolutions = {
-        "db": Resolution(Decision(status, "why", stop=Stop(Cause.DRIFTED, lifted_by=GrantedOptions(reapply=True))), key)
+        "db": Resolution(Decision(status, "why", stop=Stop(Cause.DRIFTED, lifted_by=NeededOptions(reapply=True))), key)
     }
     return Approvable("dev", resolutions, {each.unit.name: each for each in leaving}, lambda _: digests)
 
@@ -188,7 +188,7 @@ def test_units_that_unit_leaves_out_cannot_be_approved() -> None:
 
 
 def waiting(**grant) -> UnitReport:
-    stop = Stop(Cause.APPROVAL, lifted_by=GrantedOptions(approval=True, **grant))
+    stop = Stop(Cause.APPROVAL, lifted_by=NeededOptions(approval=True, **grant))
     return UnitReport("db", "Command", Result.AWAITING_APPROVAL, detail="drifted", stop=stop)
 
 

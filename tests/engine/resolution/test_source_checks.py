@@ -13,7 +13,7 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.resolution.rollback_check import _ROLLBACK_RULES, Follows, Rollback
 from nyl.engine.resolution.source_checks import _would_change_nothing, has_pulled
 from nyl.engine.resolution.source_comparison import Ancestry
-from nyl.engine.rules.ledger import imported_record
+from nyl.engine.rules.ledger_changes import imported_record
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
 from nyl.units.commands.driver import CommandDriver
 from tests.engine.builders import Estate, S, codes, desired, environment, snapshot, unit

@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import Result, UnitReport, UnitState
-from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.rules.drift import drift_of, drift_warnings, outdated_observations
 from nyl.state.model.documents import Observation, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
@@ -66,7 +66,7 @@ def test_units_without_observations_have_none_to_lose() -> None:
         (UnitState.DRIFTED, None, ""),
         (
             Result.DRIFTED,
-            Stop(Cause.DRIFTED, lifted_by=GrantedOptions(reapply=True)),
+            Stop(Cause.DRIFTED, lifted_by=NeededOptions(reapply=True)),
             " --unit db --reapply --reason <text>",
         ),
     ],

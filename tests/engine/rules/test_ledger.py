@@ -3,7 +3,8 @@
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import with_attempts, without_start
 from nyl.engine.rules.holds import DeclaredKinds, apply_hold
-from nyl.engine.rules.ledger import Ledger, written_documents
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.ledger_changes import written_documents
 from nyl.state.model.documents import Data, LifecycleState, Provenance
 from nyl.state.model.snapshot import StateSnapshot
 from tests.engine.builders import (

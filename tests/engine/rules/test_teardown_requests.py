@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.model.stops import GrantedOptions
+from nyl.engine.model.stops import NeededOptions
 from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.lifecycle import after_removal, owned_kinds
 from nyl.engine.rules.next_steps import allowing_command
@@ -179,9 +179,9 @@ def test_only_a_requested_hold_outlasts_a_teardown(document):
 @table(
     "grant, any_teardown_has_plan, is_allowed",
     {
-        "no teardown has a plan": (GrantedOptions(teardown=True), False, True),
-        "the step reviews the plan": (GrantedOptions(teardown=True, has_plan=True), True, True),
-        "another teardown has a plan": (GrantedOptions(teardown=True), True, False),
+        "no teardown has a plan": (NeededOptions(teardown=True), False, True),
+        "the step reviews the plan": (NeededOptions(teardown=True, has_plan=True), True, True),
+        "another teardown has a plan": (NeededOptions(teardown=True), True, False),
         "no grant": (None, True, False),
     },
 )

@@ -7,7 +7,7 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.model.results import Action, UnitReport
-from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.rules.next_steps import execution_step
 from nyl.engine.rules.permissions import Consent, Permission
 from nyl.engine.rules.plan_stops import check_change
@@ -104,7 +104,7 @@ def test_the_fix_annotates_before_it_approves_and_offers_a_revert_instead_of_a_h
 
 @pytest.mark.parametrize("is_suspect", [False, True])
 def test_other_deletions_offer_a_revert_with_or_without_a_hold(is_suspect):
-    stop = Stop(Cause.NO_DESTROY, "", GrantedOptions(approval=True, has_plan=True), is_suspect=is_suspect)
+    stop = Stop(Cause.NO_DESTROY, "", NeededOptions(approval=True, has_plan=True), is_suspect=is_suspect)
     fix = execution_step("prod", "infra", stop, KEY)
     assert ("merge a revert" in fix, "nyl hold" in fix) == (True, not is_suspect)
 

@@ -6,7 +6,7 @@ from nyl.core.clock import Instant
 from nyl.engine.execution.unit_warnings import condition_warnings
 from nyl.engine.model.activity import Activity
 from nyl.engine.model.results import EnvironmentReport, PromotionStatus, Report, ReportKind, UnitReport, UnitState
-from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.model.unit_graph import Edge, UnitGraph
 from tests.report.builders import section, unit
 
@@ -24,8 +24,8 @@ def recorded(name: str, state: UnitState, detail: str = "", **fields: Any) -> Un
         UnitState.UNCERTAIN: Stop(Cause.UNCERTAIN, detail),
         UnitState.HELD: Stop(Cause.HELD, detail),
         UnitState.BLOCKED: Stop(Cause.PRODUCER, detail),
-        UnitState.DRIFTED: Stop(Cause.DRIFTED, detail, GrantedOptions(reapply=True)),
-        UnitState.AWAITING_APPROVAL: Stop(Cause.APPROVAL, detail, GrantedOptions(approval=True)),
+        UnitState.DRIFTED: Stop(Cause.DRIFTED, detail, NeededOptions(reapply=True)),
+        UnitState.AWAITING_APPROVAL: Stop(Cause.APPROVAL, detail, NeededOptions(approval=True)),
     }
     return unit(name, state, detail=detail, stop=stops.get(state), **fields)
 

@@ -1,0 +1,93 @@
+"""Derive the changes that a run commits to the state from its ledger.
+
+If a run has executed `db` and imported a dead run, its transition commit writes the documents of `db` and deletes the
+dead run's ref. `ledger.snapshot` is the state that the run read, and `ledger.takeover.runs` are the dead runs.
+"""
+
+from collections.abc import Mapping
+from typing import TypeVar
+
+from nyl.core.structs import replace
+from nyl.engine.rules.attempts import without_void_attempts
+from nyl.engine.rules.dead_run_entries import reconciled_commits
+from nyl.engine.rules.import_decisions import runs_needed
+from nyl.engine.rules.ledger import Ledger
+from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, ObservedUnit, SourceOverride
+from nyl.state.model.snapshot import Consumption, Transition
+
+_T = TypeVar("_T")
+
+
+def written_documents(ledger: Ledger) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
+    """Return the documents that differ from the snapshot, with None for deleted ones."""
+    snapshot = ledger.snapshot
+    deleted = (name for name in ledger.dropped if name in snapshot.desired and name not in ledger.desired)
+    desired: dict[str, DesiredUnit | None] = dict.fromkeys(deleted)
+    # A document lists the attempts since the unit's receipt. They are void once the unit has succeeded again.
+    latest = {name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.desired.items()}
+    desired |= {name: doc for name, doc in latest.items() if snapshot.desired.get(name) != doc}
+
+    observed: dict[str, ObservedUnit | None] = {name: None for name in ledger.dropped if name in snapshot.observed}
+    results = {name: result.observed for name, result in ledger.results.items() if not result.removed}
+    for name, result in results.items():
+        # A missing document counts as an empty one, so an empty result creates no file.
+        empty = ObservedUnit(result.unit)
+        if snapshot.observed.get(name, empty) != result:
+            observed[name] = result
+    return desired, observed
+
+
+def with_renames(transition: Transition, ledger: Ledger) -> Transition:
+    """Extend a transition so that it also moves the files of renamed units."""
+    stored = ledger.before_renames
+    renamed = ledger.snapshot
+    if stored is None:
+        return transition
+    new_names = ledger.renames.values()
+    observations = {
+        unit: {**renamed.observations.get(unit, {}), **transition.observations.get(unit, {})} for unit in new_names
+    }
+    return replace(
+        transition,
+        desired=changed_documents(stored.desired, {**renamed.desired, **transition.desired}),
+        observed=changed_documents(stored.observed, {**renamed.observed, **transition.observed}),
+        artifacts={**transition.artifacts, **{unit: ledger.facts_of(unit).artifacts for unit in new_names}},
+        observations={**transition.observations, **observations},
+        attestations=changed_documents(stored.attestations, {**renamed.attestations, **transition.attestations}),
+    )
+
+
+def changed_documents(before: Mapping[str, _T], after: Mapping[str, _T | None]) -> dict[str, _T | None]:
+    """Return the documents that differ, by unit; None for a deleted one."""
+    return {unit: after.get(unit) for unit in {**before, **after} if before.get(unit) != after.get(unit)}
+
+
+def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> EnvironmentRecord | None:
+    """Return the environment's record with the source commit of the last imported reconcile, or None if unchanged.
+
+    Pass `override` if an earlier run, such as the dead one, chose its commit with --source. The new record then says
+    that the imported commit is an override, and not an ordinary deployment.
+    """
+    record = ledger.snapshot.environment_record
+    commits = reconciled_commits(ledger.takeover.runs)
+    if record is None or not commits:
+        return None
+    if commits[-1] == record.source_commit:
+        return None
+    if override is not None:
+        override = replace(override, source_commit=commits[-1])
+    return replace(record, source_commit=commits[-1], override=override)
+
+
+def consumed_refs(ledger: Ledger, run: str) -> Consumption:
+    """Return the refs of dead runs that `run` deletes with its transition commit.
+
+    If `db` is still uncertain, `nyl recover --accept` needs the result that a dead run has for it. That run's ref is
+    deleted too, but a copy remains as an *evidence ref* until no uncertain unit needs it.
+    """
+    snapshot = ledger.snapshot
+    latest_observed = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}
+    runs_to_keep_as_evidence = runs_needed(ledger.takeover.runs, latest_observed)
+    evidence_to_delete = frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, latest_observed)
+    runs_to_delete = frozenset(snapshot.runs) - {run}
+    return Consumption(runs=runs_to_delete, retired=runs_to_keep_as_evidence, evidence=evidence_to_delete)
