@@ -32,7 +32,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal import teardown_requests
+from nyl.engine.removal import forced_teardowns, teardown_requests
 from nyl.engine.removal.deletions import Deletions
 from nyl.engine.removal.planned_deletions import planned_deletions
 from nyl.engine.removal.teardown_warnings import waiting_warnings
@@ -108,7 +108,7 @@ def _plan_environment(
     lifecycle = _request_in_memory(invocation, environment, ledger, recorded_units, named, permissions)
     # `--unit db` destroys `db` even if it has `deletionPolicy: Retain`. If `db` will be created again, its consumers do
     # not prevent the teardown either. Both cases get a warning.
-    forced_teardown_warnings = tuple(teardown_requests.request_warnings(ledger, named or frozenset()))
+    forced_teardown_warnings = tuple(forced_teardowns.request_warnings(ledger, named or frozenset()))
 
     # 3. Decide whether each teardown could start. `dry_run` stores its decisions in `lifecycle`, and `deletions`
     # returns them. The outcome is empty, because nothing has run.
@@ -136,7 +136,7 @@ def _plan_environment(
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
         diagnostics=(
-            *teardown_requests.without_rejected(forced_teardown_warnings, cannot_start),
+            *forced_teardowns.without_rejected(forced_teardown_warnings, cannot_start),
             *wait_warnings,
             *driver_plans.diagnostics,
         ),

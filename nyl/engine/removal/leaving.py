@@ -24,12 +24,10 @@ from nyl.engine.rules.lifecycle import (
     LifecycleChange,
     LifecycleTransition,
     decide_lifecycle,
-    is_tombstone,
     with_successor,
 )
 from nyl.engine.rules.requested_teardowns import TeardownOptions, with_teardown_request
-from nyl.project.units import DeletionPolicy
-from nyl.state.model.documents import DeletionReason, DesiredUnit, LifecycleState
+from nyl.state.model.documents import DesiredUnit
 
 
 class LifecycleChanges(Struct, frozen=True):
@@ -47,9 +45,6 @@ class LifecycleChanges(Struct, frozen=True):
     def having(self, change: LifecycleChange) -> tuple[str, ...]:
         """Return the sorted names of the units with this change."""
         return tuple(sorted(name for name, transition in self.moves.items() if transition.change is change))
-
-
-# Mark the leaving units
 
 
 def mark_leaving_units(
@@ -158,61 +153,3 @@ def with_request(ledger: Ledger, name: str, intent: TeardownOptions, kinds: Reco
     transition = decide_lifecycle(document, declared_kind=None, effect=effect)
     transition = with_successor(transition, successor.address)
     return transition.document or document
-
-
-# Classify a recorded unit
-
-
-def is_marked_for_deletion(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
-    """Return whether a deployed unit is marked for deletion, or would be if it were not held."""
-    unit = document.unit
-    # A unit without a uid has never run, or was torn down.
-    if unit.uid is None or is_tombstone(document):
-        return False
-    if document.lifecycle is not LifecycleState.HELD:
-        return document.lifecycle is LifecycleState.DELETING
-    # A hold pauses a deletion without cancelling it.
-    if document.deletion is not None:
-        return True
-    return owned.get(unit.name) != (unit.api_version, unit.kind)
-
-
-def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedKinds) -> bool:
-    """Return whether `nyl teardown --all` keeps a unit's resources, because it has Retain or was a tombstone.
-
-    `stored` is the unit's document before this run.
-    """
-    is_teardown_all = document.deletion is not None and document.deletion.reason is DeletionReason.DECOMMISSION
-    if not is_teardown_all:
-        return False
-    if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
-        return True
-    if stored is None or not is_tombstone(stored):
-        return False
-    return not keeps_only_receipt(stored, kinds)  # A tombstone without resources has nothing to keep.
-
-
-def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
-    """Return whether a unit is a tombstone without resources to keep: it has neither Retain nor a teardown.
-
-    Such a unit, like an image build, is normally released. It becomes a tombstone that keeps its receipt in two cases:
-
-    * A hotfix branched off before the unit was added, and therefore lacks it without having removed it.
-    * It has `forwardOnly`, which needs the receipt to prevent an older version from running.
-    """
-    if not is_tombstone(document):
-        return False
-    if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
-        return False
-    return not kinds.tears_down(document)
-
-
-def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
-    """Return whether a unit is created again after its teardown, because it is still declared or changed its kind."""
-    reason = document.deletion.reason if document.deletion else None
-    if reason is DeletionReason.KIND_CHANGE:
-        return True
-    # `nyl teardown --all` also removes the units that are still declared.
-    if reason is DeletionReason.DECOMMISSION:
-        return False
-    return document.unit.name in owned

@@ -9,12 +9,14 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts
-from nyl.engine.removal.leaving import (
+from nyl.engine.removal.deletion_marks import (
     is_marked_for_deletion,
     keeps_only_receipt,
     keeps_resources,
-    mark_leaving_units,
     may_be_recreated,
+)
+from nyl.engine.removal.leaving import (
+    mark_leaving_units,
     with_request,
 )
 from nyl.engine.removal.leaving_reports import recorded_before
