@@ -137,7 +137,7 @@ class CommitFiles:
         problem = syntax_problem(self._stored_bytes(file), before._stored_bytes(file))
         return _unreadable_content(file, problem) if problem else None
 
-    def encoded_since(self, before: "CommitFiles | None", kind: str, name: str) -> Iterator[Unreadable]:
+    def suspects_since(self, before: "CommitFiles | None", kind: str, name: str) -> Iterator[Unreadable]:
         """Yield the encoded files, changed since `before`, into which the resource `kind` `name` may have moved.
 
         If `db` has disappeared, a file whose decoded text is available counts only if that text mentions `db`. Without
@@ -163,7 +163,7 @@ class CommitFiles:
             if is_possible:
                 yield encoded
 
-    def filtered_declarations(self, kind: str, name: str) -> Iterator[Unreadable]:
+    def decoded_files_mentioning(self, kind: str, name: str) -> Iterator[Unreadable]:
         """Yield the filtered files whose checked-out content appears to declare a resource."""
         for file, text in self._decoded_texts.items():
             if _mentions(text, kind, name):
@@ -171,7 +171,7 @@ class CommitFiles:
 
     def hidden_environment(self, name: str) -> Unreadable | None:
         """Return the unreadable file that declared an Environment, as far as the local history shows."""
-        if found := next(self.filtered_declarations("Environment", name), None):
+        if found := next(self.decoded_files_mentioning("Environment", name), None):
             return found
         encoded_files = [file for file in self.project.files if self._unreadable_if_encoded(file)]
         paths = [*encoded_files, *(link.location.file for link in self.links)]

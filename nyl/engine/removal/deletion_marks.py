@@ -1,31 +1,26 @@
-"""Read from a unit's desired document whether it is being deleted, and what will remain of it.
-
-`owned` maps the units that the environment selects to their kinds.
-"""
+"""Read from a unit's desired document whether it is being deleted, and what will remain of it."""
 
 from collections.abc import Mapping
 
 from nyl.engine.rules.declarations import RecordedKinds, policy_of
-from nyl.engine.rules.lifecycle import (
-    Kind,
-    is_tombstone,
-)
+from nyl.engine.rules.lifecycle import Kind, is_tombstone
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DeletionReason, DesiredUnit, LifecycleState
+
+_TEARDOWN_ALL = DeletionReason.DECOMMISSION
 
 
 def is_marked_for_deletion(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
     """Return whether a deployed unit is marked for deletion, or would be if it were not held."""
     unit = document.unit
-    # A unit without a uid has never run, or was torn down.
-    if unit.uid is None or is_tombstone(document):
+    if unit.uid is None or is_tombstone(document):  # Without a uid, it has never run or was torn down.
         return False
     if document.lifecycle is not LifecycleState.HELD:
         return document.lifecycle is LifecycleState.DELETING
     # A hold pauses a deletion without cancelling it.
     if document.deletion is not None:
         return True
-    return owned.get(unit.name) != (unit.api_version, unit.kind)
+    return owned.get(unit.name) != (unit.api_version, unit.kind)  # It is no longer selected with this kind.
 
 
 def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedKinds) -> bool:
@@ -33,8 +28,7 @@ def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: Re
 
     `stored` is the unit's document before this run.
     """
-    is_teardown_all = document.deletion is not None and document.deletion.reason is DeletionReason.DECOMMISSION
-    if not is_teardown_all:
+    if document.deletion is None or document.deletion.reason is not _TEARDOWN_ALL:
         return False
     if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return True
@@ -58,12 +52,11 @@ def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
     return not kinds.tears_down(document)
 
 
-def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
+def may_be_recreated(document: DesiredUnit, declared_kinds: Mapping[str, Kind]) -> bool:
     """Return whether a unit is created again after its teardown, because it is still declared or changed its kind."""
     reason = document.deletion.reason if document.deletion else None
     if reason is DeletionReason.KIND_CHANGE:
         return True
-    # `nyl teardown --all` also removes the units that are still declared.
-    if reason is DeletionReason.DECOMMISSION:
+    if reason is _TEARDOWN_ALL:  # It also removes the units that are still declared.
         return False
-    return document.unit.name in owned
+    return document.unit.name in declared_kinds

@@ -16,20 +16,16 @@ from nyl.state.model.documents import DesiredUnit
 
 
 def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
-    """Warn that `nyl teardown --unit` destroys the `named` units although they have Retain or declared consumers.
-
-    The ledger must already record that their teardown was requested.
-    """
+    """Yield the warnings for the `named` units. The ledger must already record that their teardown was requested."""
     consumers = dependents_of(ledger_producers(ledger))
-    declared = owned_kinds(ledger.recorded)
+    declared = owned_kinds(ledger.recorded)  # the units that were declared at the last reconcile
     for name in sorted(named):
         document = ledger.desired_of(name)
-        if document is None or document.unit.uid is None:  # there is nothing to destroy
-            continue
-        if is_in_progress(document):
+        # Skip a unit that is not deployed, or whose teardown has already started.
+        if document is None or document.unit.uid is None or is_in_progress(document):
             continue
         objections = []
-        # Only a unit that will be recreated is torn down despite its consumers. Any other unit waits for them.
+        # If `db` is created again afterwards, its consumers do not stop the teardown: they wait for the new `db`.
         if may_be_recreated(document, declared):
             remaining_consumers = sorted((consumers[name] & declared.keys()) - named)
             if remaining_consumers:
@@ -65,5 +61,5 @@ def _how_to_recreate(document: DesiredUnit, *, is_declared: bool) -> str:
 
 
 def without_rejected(warnings: Iterable[Diagnostic], rejected: Set[str]) -> list[Diagnostic]:
-    """Omit the `request_warnings` of rejected teardowns, which destroy nothing."""
+    """Omit the `request_warnings` of the teardowns that cannot start, or that a policy denied."""
     return [each for each in warnings if each.code is not Code.TEARDOWN_FORCED or each.unit not in rejected]

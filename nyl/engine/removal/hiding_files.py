@@ -1,17 +1,18 @@
 """Find the unreadable files that may hide a unit which seems to be deleted, deselected or disabled.
 
-Suppose that a commit encrypts `db.yaml`. nyl no longer finds `db`, but must not tear it down. `HidingFiles.find` yields
-each `Unreadable` file that may still declare the unit, or a *group*: an EnvironmentGroup that selects or enables it.
-Such a file is *skipped* as invalid, *encoded* by encryption or a Git filter, or a *link*: a symlink or a submodule.
+Suppose that a commit encrypts `db.yaml`. nyl no longer finds `db`, but must not tear it down. `UnreadableFiles.find`
+yields each file that may still declare the unit, or a *group*: an EnvironmentGroup that selects or enables it. Such a
+file is *skipped* as invalid, *encoded* by encryption or a Git filter, or a *link*: a symlink or a submodule.
 
-Most projects have unrelated secrets and links, so the search concentrates on the files that have changed:
+Most projects have unrelated secrets and links, so the search concentrates on the files that have changed. An encoded
+file is *suspect* since a commit if it is new, or has grown by enough to hold a declaration. If a Git filter has decoded
+it in the checkout, it must instead have changed and mention the unit's kind and name.
 
     A  declares `db` in `db.yaml`
     B  deletes `db.yaml`, and adds an encrypted `units.yaml`
     C  is the current commit, whose files are searched
 
-The unit's `Lineage` describes this history. `newest` has the last declaration on each merged branch, here
-`{A: declaration}`. If C itself declares `db`, it has only C. `removals` has the pair `(A, B)`.
+In the unit's `Lineage`, `newest` has its last declaration by commit, here `{A: declaration}`. `removals` has `(A, B)`.
 """
 
 import posixpath
@@ -30,7 +31,7 @@ from nyl.state.model.documents import DesiredUnit, UnitIdentity
 _GROUP = "EnvironmentGroup"
 
 
-class HidingFiles:
+class UnreadableFiles:
     """Searches the files of `commit`. `deployed` is the commit of the environment's last reconcile."""
 
     def __init__(
@@ -59,9 +60,9 @@ class HidingFiles:
         elif not declaration.selected:  # the environment's selector does not match its labels
             yield from self._unreadable_recorded_file(document, declaration)
             yield from self._files_hiding_groups(document)
-        else:  # it is selected, but may be disabled
-            yield from self._invalid_group_documents()
-            # Any invalid group counts. A hidden one matters only if a template could read its values to enable `db`.
+        else:  # it is selected, but seems to be disabled
+            yield from self._skipped_groups()
+            # If its spec has template tags, as in `enabled`, they may read the values of an encoded or linked group.
             if declaration.templated:
                 yield from self._files_hiding_groups(document)
 
@@ -76,7 +77,7 @@ class HidingFiles:
             yield from self._last_files_and_destinations(unit, lineage)
         else:
             yield from self._possible_files_without_history(document)
-        yield from self._current_files.filtered_declarations(unit.kind, unit.name)
+        yield from self._current_files.decoded_files_mentioning(unit.kind, unit.name)
 
     def _last_files_and_destinations(self, unit: UnitIdentity, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the unreadable files that last declared a unit, and those that its declaration may have moved into."""
@@ -96,7 +97,7 @@ class HidingFiles:
         declaration = self._recorded_declaration(document)
         if declaration is None:
             # Nothing shows where the unit was declared, so any file that nyl cannot read may hold it.
-            yield from self._current_files.encoded_since(None, unit.kind, unit.name)
+            yield from self._current_files.suspects_since(before=None, kind=unit.kind, name=unit.name)
             for link in self._current_files.links:
                 declares = self._link_declares(link, unit)
                 if declares or declares is None:  # None if the link's content is unavailable
@@ -112,20 +113,20 @@ class HidingFiles:
         self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
     ) -> Iterator[Unreadable]:
         """Yield the encoded files that a declaration may have moved into between A (`before`) and B (`after`)."""
-        # `encoded_since` yields the encoded files that appeared or grew. Require one in B itself, like `units.yaml`.
-        # Otherwise, each secret that was added later would stop the teardown.
-        if any(after.encoded_since(before, unit.kind, last.name)):
-            # C may have renamed, decoded or deleted `units.yaml`, so report the files as they are now.
-            yield from self._current_files.encoded_since(before, unit.kind, last.name)
+        # If B has no suspect file, it really removed `db`. A secret that was added later must not stop the teardown.
+        if not any(after.suspects_since(before, unit.kind, last.name)):
+            return
+        # C may have renamed, decoded or deleted `units.yaml`, so report the files as they are now.
+        yield from self._current_files.suspects_since(before, unit.kind, last.name)
 
     def _encoded_under_same_name(self, unit: UnitIdentity, last: Declaration) -> Iterator[Unreadable]:
-        """Yield an encoded `db.yaml` that appeared or grew since the last reconcile, as when C restores the file."""
+        """Yield an encoded `db.yaml` that is suspect since the last reconcile, as when C restores the file."""
         files_with_same_name = self._current_files.namesakes(last.file)  # encoded files, in any directory
         if not files_with_same_name:
             return
         if self._deployed is None or not self._history.has_commit(self._deployed):
             return
-        for encoded in self._current_files.encoded_since(self._files_at(self._deployed), unit.kind, last.name):
+        for encoded in self._current_files.suspects_since(self._files_at(self._deployed), unit.kind, last.name):
             if encoded.location.file in files_with_same_name:
                 yield encoded
 
@@ -146,6 +147,7 @@ class HidingFiles:
         # A link that existed before replaced nothing. Otherwise, a submodule that CI lacks would stop every teardown.
         if path in before.listing:
             return False
+        # For example, a submodule has replaced `units/`, or a symlink `all.yaml` has replaced `units/db.yaml`.
         is_directory_gone = not any(self._current_files.listing.under(posixpath.dirname(file)))
         is_named_like_resource_file = path.endswith(SUFFIXES)
         return is_named_like_resource_file or is_directory_gone
@@ -174,7 +176,7 @@ class HidingFiles:
         # the second file, so prod seems to have deselected its unit.
         yield from self._if_unreadable(recorded.file, before=self._files_at(document.source_commit))
 
-    def _invalid_group_documents(self) -> Iterator[Unreadable]:
+    def _skipped_groups(self) -> Iterator[Unreadable]:
         for skipped in self._current_files.project.unreadable():
             if _GROUP in skipped.kinds:
                 yield skipped
@@ -186,25 +188,22 @@ class HidingFiles:
                 yield from self._files_hiding_groups_of(self._files_at(commit))
 
     def _files_hiding_groups_of(self, before: CommitFiles) -> Iterator[Unreadable]:
-        """Yield the files that may still declare a group which applied to the environment in `before`.
-
-        A group that becomes unreadable takes its selector and its values with it, so its units seem to leave.
-        """
+        """Yield the files that may still declare a group which applied to the environment in `before`."""
         environment = before.project.environments.get(self._environment.name, self._environment)
         for name, group in before.project.groups.items():
             has_applied = group.match_labels.items() <= environment.labels.items()
             is_still_readable = name in self._current_files.project.groups
             if is_still_readable or not has_applied:
                 continue
-            for skipped in self._invalid_group_documents():
+            for skipped in self._skipped_groups():
                 if name in skipped.names:
                     yield skipped
             yield from self._if_unreadable(group.location.file, before)
-            yield from self._current_files.filtered_declarations(_GROUP, name)
+            yield from self._current_files.decoded_files_mentioning(_GROUP, name)
             # The group may have moved into a newly encoded file. Skip this search for the unit's last change, which can
             # be much older: every secret that was added since would stop the teardown.
             if before.commit == self._deployed:
-                yield from self._current_files.encoded_since(before, _GROUP, name)
+                yield from self._current_files.suspects_since(before, _GROUP, name)
 
     def _if_unreadable(self, file: str, before: CommitFiles) -> Iterator[Unreadable]:
         """Yield a file that had a declaration in `before`, if the file has become invalid, encoded or a link since."""

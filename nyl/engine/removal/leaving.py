@@ -1,12 +1,9 @@
-"""Mark the units that leave an environment for deletion, and classify the marked ones.
+"""Mark the units that leave an environment for deletion.
 
 Suppose that a commit deletes the declaration of `db`. Its `deletionPolicy` and its driver determine the *effect* of
 leaving: `db` is torn down, retained as a tombstone, or released. `mark_leaving_units` records that in the field
 `deletion` of its desired document, and puts the document into `ledger.desired`, the run's changes to the state.
 `nyl teardown` marks a unit with `with_request` instead, even if it is still declared.
-
-`owned` maps the units that the environment selects to their kinds. `kinds` determines a unit's effect. It asks the
-unit's driver, and prefers the deletion policies in `kinds.policies`, which are newer than those in the state.
 """
 
 from collections.abc import Mapping, Set
@@ -48,14 +45,14 @@ class LifecycleChanges(Struct, frozen=True):
 
 
 def mark_leaving_units(
-    ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds, *, deletes: bool
+    ledger: Ledger, owned: Mapping[str, Kind], leaving_rules: RecordedKinds, *, deletes: bool
 ) -> LifecycleChanges:
     """Mark the recorded units that have left the ownership set as deleting, and those that have returned as active.
 
-    `deletes` is false in a run with --unit. It restores the units that have returned, but must not start the deletion
-    of units that it was not asked about.
+    `owned` has the kind of each selected unit. `deletes` is false in a run with --unit, which restores the units that
+    have returned, but must not start the deletion of units that it was not asked about.
     """
-    transitions: dict[str, LifecycleTransition] = {}
+    moves: dict[str, LifecycleTransition] = {}
     before: dict[str, DesiredUnit] = {}
     for name, document in ledger.recorded.items():
         declared_kind = owned.get(name)
@@ -63,57 +60,54 @@ def mark_leaving_units(
         if declared_kind == recorded_kind:
             effect = LeavingEffect.TEARDOWN  # a placeholder, which `decide_lifecycle` ignores for a unit that stays
         else:
-            document = _apply_newest_policy(ledger, document, kinds)
+            _remember_policy(ledger, document, leaving_rules)
+            with_newest_policy = leaving_rules.with_policy(document)
+            if with_newest_policy != document and not ledger.is_held(name):
+                document = with_newest_policy
+                ledger.desired[name] = document
             # Give a script its last successful spec, because a spec that failed may name someone else's resources.
             document = for_teardown(document, ledger.observed_of(name))
-            effect = kinds.leaving_effect(document)
+            effect = leaving_rules.leaving_effect(document)
         transition = decide_lifecycle(document, declared_kind, effect)
         transition = with_successor(transition, _successor_address(ledger, name))
-        if transition.change is LifecycleChange.KEPT:
-            continue
+        is_unchanged = transition.change is LifecycleChange.KEPT
         may_apply = deletes or transition.change in RETURNS
-        if not may_apply:
+        if is_unchanged or not may_apply:
             continue
-        transitions[name] = transition
+        moves[name] = transition
         before[name] = document
         if transition.document is None:  # Nothing is left to record, as for a removed unit that never ran.
             ledger.drop(name)
         else:
             ledger.desired[name] = transition.document
-    return LifecycleChanges(owned, transitions, before, _units_with_changed_policy(ledger))
+    return LifecycleChanges(owned, moves, before, _units_with_changed_policy(ledger))
 
 
 def undo_marks(ledger: Ledger, changes: LifecycleChanges, kept: Set[str]) -> None:
     """Undo `mark_leaving_units`, so that it can be repeated after another writer has changed the state.
 
-    `kept` lists the units whose marks stay, because this run has started them or imported their results.
+    The marks of the `kept` units stay, because this run has started them or imported their results.
     """
-    changed = changes.moves.keys() | changes.updated
-    for name in changed - kept:
+    for name in (changes.moves.keys() | changes.updated) - kept:
         ledger.dropped.discard(name)
         ledger.desired.pop(name, None)
 
 
-def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKinds) -> DesiredUnit:
-    """Give a leaving unit its newest deletion policy, unless it is held. Writes `ledger` and `kinds.policies`."""
-    name = document.unit.name
-    uid = document.unit.uid
-    # The state may say Teardown, while this run has found a newer Retain and written it to `ledger.desired`.
-    # `undo_marks` would discard that document. `kinds.policies` survives it, so the next marking finds the Retain.
-    if uid is not None and name in ledger.desired:
-        kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
-    updated = kinds.with_policy(document)
-    if updated == document or ledger.is_held(name):
-        return document
-    ledger.desired[name] = updated
-    return updated
+def _remember_policy(ledger: Ledger, document: DesiredUnit, leaving_rules: RecordedKinds) -> None:
+    """Copy a deletion policy that this run has written to the ledger into `leaving_rules`, where it outlasts the mark.
+
+    Suppose that the state says Teardown for `db`, but the run has found a newer Retain in Git. `undo_marks` discards
+    the run's document of `db`, and the next marking must still retain it.
+    """
+    unit = document.unit
+    if unit.uid is not None and unit.name in ledger.desired:
+        leaving_rules.policies.setdefault(unit.uid, policy_of(document.resolved_spec))
 
 
 def _successor_address(ledger: Ledger, name: str) -> str | None:
     """Return the address of the unit whose resources a leaving unit's teardown would probably destroy.
 
-    This *successor* is typically the same unit under a new name, which the run has stored in
-    `ledger.look_alikes`. --allow-teardown skips a leaving unit that has a successor.
+    This *successor* is typically the same unit under a new name. --allow-teardown skips a unit that has one.
     """
     look_alike = ledger.look_alikes.get(name)
     # A unit that is merely similar causes a warning, but must not stop the teardown.
@@ -123,7 +117,6 @@ def _successor_address(ledger: Ledger, name: str) -> str | None:
 
 
 def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
-    """Return the leaving units whose deletion policy differs from the stored one."""
     changed = set()
     for name, document in ledger.desired.items():
         stored = ledger.snapshot.desired.get(name)
@@ -134,22 +127,20 @@ def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
     return frozenset(changed)
 
 
-def with_request(ledger: Ledger, name: str, intent: TeardownOptions, kinds: RecordedKinds) -> DesiredUnit:
-    """Return a unit's document with a *request*: the record that a person ran `nyl teardown`, with its options.
+def with_request(ledger: Ledger, name: str, options: TeardownOptions, leaving_rules: RecordedKinds) -> DesiredUnit:
+    """Return a unit's document, marked for `nyl teardown`.
 
-    If a unit that stays has the same resources, the document is marked as deleting, but gets no request.
+    It normally gets a *request*, which records the command's options and lets the teardown proceed. If it has a
+    successor, that would destroy the resources of both units, so it is marked as if the source had removed it instead.
     """
     recorded = ledger.desired_of(name)
     assert recorded is not None
-    document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
+    document = for_teardown(leaving_rules.with_policy(recorded), ledger.observed_of(name))
     # For a unit that is already marked, `leaving_effect` would repeat that decision. Decide afresh, without the mark.
-    effect = kinds.leaving_effect(replace(document, deletion=None))
-    # No check of `shares_resources` is needed: the look-alikes of `nyl teardown --all` always share them, and stay.
-    successor = ledger.look_alikes.get(name)
+    effect = leaving_rules.leaving_effect(replace(document, deletion=None))
+    successor = ledger.look_alikes.get(name)  # In `nyl teardown`, only --all lists any, and they all share resources.
     if successor is None:
-        return with_teardown_request(document, intent, effect)
-    # With a request, the teardown would proceed and destroy the resources of both units. Mark the unit as if the
-    # source had removed it instead, so that its successor stops the teardown.
+        return with_teardown_request(document, options, effect)
     transition = decide_lifecycle(document, declared_kind=None, effect=effect)
     transition = with_successor(transition, successor.address)
-    return transition.document or document
+    return transition.document or document  # The transition has no document for a unit that is not deployed.

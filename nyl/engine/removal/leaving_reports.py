@@ -18,18 +18,17 @@ from nyl.state.model.documents import DesiredUnit, LifecycleState
 
 
 def recorded_before(ledger: Ledger, changes: LifecycleChanges) -> Mapping[str, DesiredUnit]:
-    """Return the desired documents for `find_leaving`: with the results of dead runs, but without this run's marks."""
-    changed_by_dead_runs = ledger.takeover.touched
-    torn_down_by_dead_runs = ledger.takeover.removed & ledger.dropped
+    """Return the desired documents as they were just before the run marked units like `db` as leaving."""
+    # Start with the stored state, and then repeat what happened between reading it and the marking.
     documents = dict(ledger.snapshot.desired)
+    changed_by_dead_runs = ledger.takeover.touched
     newly_leaving = changes.having(LifecycleChange.LEFT)
-    # The snapshot lacks the changes of dead runs. It can also have a tombstone for `db`, if a hotfix lacked that unit.
-    # If this run's commit really removes `db`, `check_removals` has made it active again, as `changes.before` shows.
     for name in changed_by_dead_runs.union(newly_leaving):
-        document = changes.before.get(name) or ledger.desired_of(name)
+        before_marking = changes.before.get(name)  # None if the run did not mark the unit
+        document = before_marking or ledger.desired_of(name)
         if document is not None:
             documents[name] = document
-    for name in torn_down_by_dead_runs:
+    for name in ledger.torn_down_by_dead_runs:
         documents.pop(name, None)
     return documents
 
@@ -40,13 +39,11 @@ def find_leaving(
     why: Callable[[str], LeavingReason],
     effect: Callable[[DesiredUnit], LeavingEffect],
 ) -> tuple[Leaving, ...]:
-    """Return the recorded units that leave the ownership set, sorted by name.
-
-    Tombstones, held units, and units that never ran or are already torn down are excluded.
-    """
+    """Return the deployed units that are not in the ownership set (`owned`), except tombstones and held units."""
     leaving = []
     for name, document in sorted(desired.items()):
-        if name in owned or document.unit.uid is None:
+        is_deployed = document.unit.uid is not None
+        if name in owned or not is_deployed:
             continue
         if document.lifecycle in (LifecycleState.ACTIVE, LifecycleState.DELETING):
             leaving.append(Leaving(name, why(name), effect(document)))
@@ -75,14 +72,7 @@ def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mappi
     """Advise restoring the units. That would not cancel a requested teardown, so advise finishing those instead."""
     documents = [recorded[entry.unit] for entry in leaving if entry.unit in recorded]
     requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
-    units = "other units" if requested else "units"
-    restore_advice = f"restore the {units} in source or in the unitSelector's labels if they should stay"
-    option_advice = "pass --fail-on-leaving to plan to make removals fail a pipeline"
-    # The wording for people omits --fail-on-leaving, because they mostly see this warning after passing that option.
-    for_people = (
-        f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
-    )
-    restore = Sentence(Phrase(f"{restore_advice}; {option_advice}", for_people=for_people))
+    restore = _advice_to_restore("other units" if requested else "units")
     if not requested:
         return restore
     finish = Sentence(
@@ -93,3 +83,15 @@ def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mappi
     if len(requested) == len(leaving):
         return finish
     return Clauses(finish, restore)
+
+
+def _advice_to_restore(units: str) -> Sentence:
+    in_json_and_pipes = (
+        f"restore the {units} in source or in the unitSelector's labels if they should stay; "
+        "pass --fail-on-leaving to plan to make removals fail a pipeline"
+    )
+    # This wording omits --fail-on-leaving, because people mostly see the warning after passing that option.
+    for_people = (
+        f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
+    )
+    return Sentence(Phrase(in_json_and_pipes, for_people=for_people))

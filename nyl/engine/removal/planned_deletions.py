@@ -54,13 +54,13 @@ def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> d
 
 
 def planned_without_decision(deletions: Deletions) -> dict[str, UnitReport]:
-    """Return the rows of tombstones, and of the removed units that are not deployed."""
+    """Return the rows of tombstones, and of the removed units that are not deployed, even held ones."""
     rows = {}
     for name in deletions.left_undeployed():
         detail = "it is not deployed, so only its state file is deleted"
         rows[name] = UnitReport(name, deletions.kind_of(name), Action.RELEASE, detail=detail)
     for name, document in deletions.tombstones_and_holds():
-        # A hotfix that branched off before `db` was added has not removed it, so the run makes it a tombstone.
+        # If a hotfix lacks `db` only because it branched off before `db` was added, the run keeps its resources.
         if name in deletions.spared:
             action, reason = Action.RETAIN, "the source commit lacks it"
         elif document.lifecycle is LifecycleState.HELD:
@@ -129,8 +129,8 @@ def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> li
     options: list[str] = []
     if _is_used_only_in_own_environment(decision):
         options.append("--allow-dependents")
-    would_be_incomplete = bool(document.readiness)  # `readiness` lists why a teardown would leave resources behind
-    if would_be_incomplete and not is_in_progress(document):
+    why_incomplete = document.readiness
+    if why_incomplete and not is_in_progress(document):
         options.append("--allow-incomplete")
     return options
 
@@ -151,8 +151,8 @@ def _because_clauses(decision: TeardownDecision, document: DesiredUnit) -> str:
     text = ""
     if is_used_only_here:
         text += f", because it is {decision.reason}"
-    if document.readiness:
-        text += f", because {'; '.join(document.readiness)}"
+    if why_incomplete := document.readiness:
+        text += f", because {'; '.join(why_incomplete)}"
     if is_used and not is_used_only_here:
         text += f"; starts once it is no longer {decision.reason}"
     return text

@@ -38,39 +38,40 @@ from nyl.state.model.documents import DesiredUnit, LifecycleState
 
 
 def check_removals(
-    prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, forks: Forks | None = None
+    prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, branches: Forks | None = None
 ) -> tuple[Diagnostic, ...]:
     """Update the leaving units in `ledger.desired`, and return the warnings about the spared ones.
 
-    `forks` determines whether the source commit is a hotfix or a rollback. nyl always passes it, and spares no unit
-    without it. Raises the errors of `deletion_policies`.
+    `branches` tells from the Git history whether the source commit is a hotfix or a rollback. Without it, no unit is
+    spared. Also sets `ledger.rolled_back`. Raises the errors of `deletion_policies`.
     """
-    recorded = ledger.recorded
-    leaving = _leaving_units(prepared, ledger, forks)
+    tombstones = {name for name, document in ledger.recorded.items() if is_tombstone(document)}
+    leaving = _leaving_units(prepared, ledger, branches)
     if not leaving:
         return ()
-    kinds = RecordedKinds(workspace.recorded_driver)  # asks the drivers, for example whether a unit has a teardown
+    drivers = RecordedKinds(workspace.recorded_driver)
     policies = _newest_policies(workspace, prepared, ledger, leaving.values())
     warnings = []
     for name, document in leaving.items():
-        updated = kinds.with_policy(document, policies[name])
-        was_spared_before = is_tombstone(recorded[name])  # It leaves now because this commit has really removed it.
-        if forks is not None and not was_spared_before and _should_spare(prepared, ledger, forks, kinds, updated):
+        updated = drivers.with_policy(document, policies[name])
+        # If a leaving unit was a tombstone, this commit has really removed it, so it is not spared a second time.
+        may_spare = name not in tombstones
+        if may_spare and branches is not None and _should_spare(prepared, ledger, branches, drivers, updated):
             declaring_commit = _declaring_commit(ledger, updated)
             updated = mark_retained(updated, spared_since=declaring_commit)  # makes it a tombstone
             # Skip the warning if the unit has no teardown, because the user then has nothing to decide. Also skip it if
             # the source commit declares the name with another kind, because nyl then releases the tombstone at once.
-            if kinds.tears_down(document) and name not in prepared.kinds:
+            if drivers.tears_down(document) and name not in prepared.kinds:
                 warnings.append(kept_warning(prepared.name, name, prepared.source.commit, declaring_commit))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
-    # Later advice must not ask the user to restore a unit that leaves only because of a rollback.
+    # If the checkout is ahead of the source commit and has `db`, no one removed it: it leaves because of a rollback.
     source = _source_or_snapshot_base(prepared)
     ledger.rolled_back = enabled_in_checkout(workspace, prepared.environment, source, leaving.values())
     return tuple(warnings)
 
 
-def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks | None) -> dict[str, DesiredUnit]:
+def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, branches: Forks | None) -> dict[str, DesiredUnit]:
     """Return the units that the source commit lacks, and whose deletion policy it can still change."""
     leaving = {}
     for name, document in ledger.recorded.items():
@@ -83,7 +84,7 @@ def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks |
         declaring_commit = spared_since(document)  # None unless an earlier run spared the unit
         if declaring_commit is None:
             leaving[name] = document
-        elif forks is not None and forks.removes(document, declaring_commit):
+        elif branches is not None and branches.removes(document, declaring_commit):
             # The source commit descends from the declaring one, or its own branch has removed the unit. The tombstone
             # therefore leaves like an active unit.
             leaving[name] = replace(document, lifecycle=LifecycleState.ACTIVE)
@@ -102,7 +103,7 @@ def _newest_policies(
 
 
 def _should_spare(
-    prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, kinds: RecordedKinds, document: DesiredUnit
+    prepared: PreparedEnvironment, ledger: Ledger, branches: Forks, drivers: RecordedKinds, document: DesiredUnit
 ) -> bool:
     """Return whether a leaving unit is spared.
 
@@ -116,16 +117,16 @@ def _should_spare(
     # A run at this commit has already marked the unit as deleting. Deciding again would fetch history for nothing.
     if document.deletion is not None and deployed_commit(ledger) == prepared.source.commit:
         return False
-    driver = kinds.driver_of(document.unit)
+    driver = drivers.driver_of(document.unit)
     # A leaving unit has no declared spec, so only its recorded one can set `forwardOnly`.
     is_forward_only = forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
-    return forks.keeps(document, _declaring_commit(ledger, document), is_forward_only=is_forward_only)
+    return branches.keeps(document, _declaring_commit(ledger, document), is_forward_only=is_forward_only)
 
 
 def _declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:
     last_run = ledger.snapshot.environment_record
-    # Prefer the deployed commit to `document.source_commit`, which last changed `db`. If `db` was removed after that
-    # change and then restored unchanged, the old removal could look like a current one.
+    # Suppose that commit A last changed `db`, B removed it, and C restored it unchanged and was deployed. Prefer C to A
+    # (`document.source_commit`), because a search from A would mistake B for the present removal.
     if last_run is not None and document.deletion is None and document.unit.name in last_run.ownership:
         return last_run.source_commit
     return document.source_commit

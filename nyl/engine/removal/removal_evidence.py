@@ -16,13 +16,13 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.declaration_checks import CommitFiles
 from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal.hiding_files import HidingFiles
+from nyl.engine.removal.hiding_files import UnreadableFiles
 from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, decide_policy, policy_of
 from nyl.engine.rules.lineage import Declaration, Lineage
 from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy
 from nyl.project.unreadable import Unreadable
-from nyl.state.model.documents import DesiredUnit
+from nyl.state.model.documents import DesiredUnit, UnitIdentity
 from nyl.state.model.renaming import former_names
 
 _HOW_TO_DISABLE = "declare it in a plain file with `enabled: false` and no template tags"
@@ -66,11 +66,13 @@ class RemovalEvidence:
     def __init__(self, workspace: Workspace, environment: Environment, commit: str, deployed: str | None) -> None:
         self._environment = environment
         self._commit = commit
-        self._kinds = RecordedKinds(workspace.recorded_driver)
+        self._supports_teardown = RecordedKinds(workspace.recorded_driver).tears_down
         self._history = DeclarationHistory(workspace, environment)
         self._files_at = cache(partial(CommitFiles, workspace))
         self._files = self._files_at(commit)
-        self._hiding_files = HidingFiles(workspace, environment, self._history, self._files_at, commit, deployed)
+        self._unreadable_files = UnreadableFiles(
+            workspace, environment, self._history, self._files_at, commit, deployed
+        )
 
     def policy(self, document: DesiredUnit) -> DeletionPolicy:
         """Return a recorded unit's deletion policy. Raises the errors of `deletion_policies`."""
@@ -78,32 +80,32 @@ class RemovalEvidence:
         lineage = self._history.lineage(unit, self._commit)
         if lineage is None:
             # The commits that a shallow clone lacks may declare Retain.
-            if self._kinds.tears_down(document):
+            if self._supports_teardown(document):
                 raise self._missing_history_error(unit.name)
             lineage = Lineage()
 
         # A typo or an encrypted file would otherwise look like a removal.
-        unreadable = next(self._hiding_files.find(document, lineage), None)
+        unreadable = next(self._unreadable_files.find(document, lineage), None)
         if unreadable is not None:
             raise self._unreadable_error(unit.name, unreadable)
 
         recorded_policy = policy_of(document.resolved_spec)
         newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
-        has_inherited_retain = partial(self._history.has_inherited_retain, unit)
-        # If these policies disagree, Retain wins, unless a commit had the Retain and changed it to Teardown. An old
-        # branch that never had it cannot remove it. The result is None if it depends on an invalid declaration.
+        # If one branch says Retain and another Teardown, Retain wins. The exception is a branch that had the Retain
+        # when they forked, and has therefore changed it on purpose.
+        has_dropped_retain = partial(self._history.has_inherited_retain, unit)
         policy = decide_policy(
             newest=newest_policies,
             recorded=[(document.source_commit, recorded_policy)],
-            teardown_supersedes=has_inherited_retain,
+            teardown_supersedes=has_dropped_retain,
         )
         # A Retain under the unit's former name overrides that result.
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN
         if policy is not None:
             return policy
-        # The newest declaration does not render, and may have been meant to say Retain.
-        if self._kinds.tears_down(document):
+        # There is no policy if the newest declaration does not render. It may have been meant to say Retain.
+        if self._supports_teardown(document):
             raise self._invalid_declaration_error(unit.name, lineage)
         return recorded_policy
 
@@ -126,31 +128,34 @@ class RemovalEvidence:
                 if declaration.policy is DeletionPolicy.RETAIN:
                     return True
             # A Git filter, such as git-crypt, may hide a declaration with the former name.
-            filtered = next(self._files.filtered_declarations(unit.kind, former_name), None)
+            filtered = next(self._files.decoded_files_mentioning(unit.kind, former_name), None)
             if filtered is not None:
                 raise self._unreadable_error(unit.name, filtered)
         return False
 
     def _restored_declarations(self, document: DesiredUnit, name: str) -> Iterator[tuple[str, Declaration]]:
-        """Yield the commits that revert a unit's rename from `name`, each with its declaration."""
+        """Yield the commits that rename `db` (`document`) back to `old` (`name`), each with its declaration."""
         former = replace(document.unit, name=name)
         lineage = self._history.lineage(former, self._commit) or Lineage()
         for commit, declaration in lineage.newest.items():
-            # A search for `old` follows renames, so it may simply find `db`, in a commit that has reverted nothing.
-            if declaration.name != name and self._history.selected(document.unit, commit) is not None:
+            # The search follows renames. If it has only led to a commit that still declares `db`, nothing was reverted.
+            has_followed_rename = declaration.name != name
+            if has_followed_rename and self._declares(commit, document.unit):
                 continue
-            if self._is_another_unit(document, name) or self._is_another_unit(document, declaration.name):
+            # If `db` was deployed next to a new unit with the found name, the declaration belongs to that unit.
+            if self._was_deployed_next_to(document, name) or self._was_deployed_next_to(document, declaration.name):
                 continue
-            # A commit before the rename has the original `old`. The rename may have removed its Retain on purpose.
-            precedes_rename = self._history.merge_base(document.source_commit, commit) == commit
-            if not precedes_rename:
-                yield commit, declaration
+            # If the commit precedes the rename, it has the original `old`, whose Retain the rename may have removed.
+            if self._history.merge_base(document.source_commit, commit) == commit:
+                continue
+            yield commit, declaration
 
-    def _is_another_unit(self, document: DesiredUnit, name: str) -> bool:
-        """Return whether the commit that `db` was deployed from declares `name`, such as a new `old` next to `db`."""
-        if not self._history.has_commit(document.source_commit):
-            return False
-        return self._history.selected(replace(document.unit, name=name), document.source_commit) is not None
+    def _was_deployed_next_to(self, document: DesiredUnit, name: str) -> bool:
+        commit = document.source_commit
+        return self._history.has_commit(commit) and self._declares(commit, replace(document.unit, name=name))
+
+    def _declares(self, commit: str, unit: UnitIdentity) -> bool:
+        return self._history.selected(unit, commit) is not None
 
     def _unreadable_error(self, unit: str, found: Unreadable) -> NylError:
         code = Code.KIND_UNKNOWN

@@ -1,10 +1,11 @@
-"""Choose the commits whose declarations protect a unit from `nyl teardown`, which deploys no commit of its own.
+"""Find what protects a unit from `nyl teardown`, which deploys no commit of its own.
+
+    Retain                   stops `nyl teardown --all`
+    a twin that stays        stops `nyl teardown --all`; a *twin* is another script with the same resources
+    a Terragrunt exclusion   stops any teardown
 
 Suppose that `main` has just given `db` Retain, and a person runs `nyl teardown --all` in an outdated checkout. `db`
-must survive, so it is not enough to read the checkout. The search starts at the *source commit*, which a reconcile
-would use. It adds the newer tip of that commit's branch, and the commit of the last reconcile where that still counts.
-
-Two declarations protect a unit. Retain stops `nyl teardown --all`, and a Terragrunt exclusion stops any teardown.
+must survive, so the search reads the *source commit*, which a reconcile would use, and the newer tip of its branch.
 """
 
 from collections.abc import Collection
@@ -46,7 +47,7 @@ def record_protected_units(
     """Record the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
 
     `override` is the value of --source. Each unit's deletion policy goes into `kinds.policies`, where it overrides the
-    policy in the state. A script whose resources also belong to a unit that stays goes into `ledger.look_alikes`.
+    policy in the state. Each script's twin that stays goes into `ledger.look_alikes`.
     """
     documents = [each for each in ledger.recorded.values() if can_change_policy(each) and kinds.tears_down(each)]
     if not documents:
@@ -68,20 +69,20 @@ def record_protected_units(
             kinds.policies[unit.uid] = DeletionPolicy.RETAIN
         elif unit_policies:  # it is empty if no commit is available
             kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
-    ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)  # script -> the unit that stays
+    ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
 
 
 def _retained_outside_source(
     workspace: Workspace, environment: Environment, source: str | None, documents: Collection[DesiredUnit]
 ) -> set[str]:
-    """Return the units with a Retain that only the checkout has, or only a branch other than a deployed hotfix."""
+    """Return the units with a Retain that the source commit never had."""
+    # 1. The checkout is ahead of the source commit, and has added the Retain.
     retained = set(retained_in_checkout(workspace, environment, source, documents))
-    # A hotfix that branched off before `db` was added has *spared* it: `db` became a tombstone instead of leaving.
+    # 2. The deployed hotfix branched off before `db` was added, so only other deployable branches can have its Retain.
     missing_from_hotfix = [document.unit for document in documents if spared_since(document)]
     if not missing_from_hotfix:
         return retained
     history = DeclarationHistory(workspace, environment)
-    # Its newest declaration is then on another branch, so search all the deployable ones.
     for tip in filter(workspace.has_project_at, allowed_tips(workspace, environment)):
         for unit in missing_from_hotfix:
             declarations = history.under_any_name(unit, [unit.name], tip)
@@ -101,9 +102,7 @@ def _commits_for_teardown_all(
         commits += _newer_branch_tips(remote, environment, ledger, commits[0])
 
     deployed = deployed_commit(ledger)
-    if not deployed or deployed == source.commit:
-        return commits
-    if not remote.has_commit(deployed):
+    if not deployed or deployed == source.commit or not remote.has_commit(deployed):
         return commits
     # The deployed commit may have a Retain. Only a deployable descendant can have removed that on purpose.
     if source.is_deployable and any(search_history(remote.refs, deployed, [tip]) for tip in commits):
@@ -112,19 +111,16 @@ def _commits_for_teardown_all(
 
 
 def commits_for_exclusions(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits in which a Terragrunt exclusion, such as an `exclude` block, stops `nyl teardown`.
-
-    The result is normally the commit that a reconcile would use, or its branch's tip.
-    """
+    """Return the commits in which a Terragrunt exclusion, such as an `exclude` block, stops `nyl teardown`."""
     remote = SourceRemote(workspace)
     source = _selected_source(workspace, environment, ledger, None)
     commits = _if_available(remote, source.commit)
+    head = workspace.head if environment.source.promotion_path else None
     # In a promoted environment, the checkout may have an exclusion that has not been promoted yet.
-    if environment.source.promotion_path:
-        head = workspace.head
-        if head and head not in commits:
-            commits.append(head)
+    if head and head not in commits:
+        commits.append(head)
     if commits and source.is_deployable:
+        # A newer tip replaces the source commit, since its files are more recent. A promoted commit has no tips.
         return _newer_branch_tips(remote, environment, ledger, commits[0]) or commits
     # The source commit is missing or not deployable, so the commit of the last reconcile counts too.
     return commits + _if_available(remote, deployed_commit(ledger))

@@ -36,12 +36,9 @@ class TeardownRecord(Struct):
     """Each decided unit's last observed document, which may have been imported from a dead run."""
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
-    heirs: set[str] = field(default_factory=set)
-    """Units with Retain, or tombstones, whose only change is that they inherited a released unit's producers.
-
-    Suppose that `data` has Retain and uses `ready`, which uses `server`. Releasing `ready` makes `data` an heir: it
-    records `server` as a producer, and therefore still protects `server` from a teardown.
-    """
+    with_inherited_producers: set[str] = field(default_factory=set)
+    """Suppose that a retained `data` uses the script `wait`, which uses `server`. If `wait` is released, `data` records
+    `server` as its producer. It is listed here, so that the run can undo that change if it must decide again."""
 
     def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
         """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""

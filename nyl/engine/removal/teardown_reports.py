@@ -3,8 +3,6 @@
 Suppose that a commit removes `db`, and a run lacks --allow-teardown. The `TeardownDecision` of `db` says so, and
 becomes a row with the verdict PENDING_TEARDOWN. The row's `stop` says why the unit does not proceed, and
 `stop.lifted_by` has the options with which a reconcile would continue, here --allow-teardown.
-
-A tombstone gets a row too, although nothing is left to decide about it.
 """
 
 import shlex
@@ -47,6 +45,7 @@ _STATES_BY_STATUS = {
     TeardownStatus.HAS_PRODUCERS: UnitState.RETAINED,
     TeardownStatus.RELEASE: UnitState.PENDING_TEARDOWN,
 }
+_NO_OPTIONS = NeededOptions()  # A plain reconcile is enough.
 NEVER_RAN = "it never ran, so only its state files are deleted"
 
 # The rows of a run
@@ -55,17 +54,17 @@ NEVER_RAN = "it never ran, so only its state files are deleted"
 def run_rows(deletions: Deletions, unstarted: str) -> dict[str, UnitReport]:
     """Return each removed unit's result. `unstarted` explains why ready teardowns did not start."""
     rows = {name: _run_row(deletions, name, unstarted) for name in deletions.decided()}
+    # The units below have no `TeardownDecision`, because they have nothing to tear down.
     for name in deletions.left_undeployed():
         rows[name] = UnitReport(name, deletions.kind_of(name), Result.REMOVED, detail="it was not deployed")
     for name in deletions.released_tombstones():
-        if not deletions.is_selected(name):
+        if not deletions.is_selected(name):  # A selected unit with that name has a row of its own.
             rows[name] = UnitReport(name, deletions.kind_of(name), Result.RELEASED)
     for name, document in deletions.tombstones_and_holds():
         is_held = document.lifecycle is LifecycleState.HELD
         rows[name] = undecided_row(deletions, name, Result.HELD if is_held else Result.RETAINED, is_held=is_held)
-    torn_down_by_dead_runs = deletions.ledger.takeover.removed & deletions.ledger.dropped
-    for name in sorted(torn_down_by_dead_runs):
-        rows.setdefault(name, UnitReport(name, deletions.kind_of(name), Result.REMOVED))
+    for name in sorted(deletions.ledger.torn_down_by_dead_runs - rows.keys()):
+        rows[name] = UnitReport(name, deletions.kind_of(name), Result.REMOVED)
     return rows
 
 
@@ -81,13 +80,13 @@ def _run_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitReport:
 
 def _finished_row(deletions: Deletions, ended: Ended, decision: TeardownDecision) -> UnitReport:
     # The next run repeats an interrupted teardown, unless that is unsafe. The decision's status is then UNCERTAIN.
-    needs_operator = decision.status is TeardownStatus.UNCERTAIN
-    row = finished_row(ended, ended.started.document.unit.kind, recovers=not needs_operator)
+    next_run_retries = decision.status is not TeardownStatus.UNCERTAIN
+    row = finished_row(ended, ended.started.document.unit.kind, recovers=next_run_retries)
     if isinstance(ended.outcome, Removed):
         row = replace(row, detail=ended.error or ended.outcome.incomplete)
     # The failed teardown destroyed nothing, so the next run may try again without `nyl recover` or any option.
     if row.stop is not None and ended.unit in deletions.failed_before_start:
-        row = replace(row, retryable=True, stop=replace(row.stop, lifted_by=NeededOptions()))
+        row = replace(row, retryable=True, stop=replace(row.stop, lifted_by=_NO_OPTIONS))
     return row
 
 
@@ -95,12 +94,13 @@ def _unstarted_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitR
     status = deletions.record.decisions[name].status
     verdict = _RESULTS_BY_STATUS.get(status, _unfinished_result(deletions.record.documents[name]))
     is_ready = status is TeardownStatus.READY
-    detail = why_unstarted if is_ready else deletions.detail_of(name)
-    observed = deletions.observed_of(name)
-    row = decided_row(deletions, name, verdict, detail)
-    row = replace(row, stop=row.stop or _stop_of_waiting_teardown(observed))
+    row = decided_row(deletions, name, verdict, why_unstarted if is_ready else deletions.detail_of(name))
+    # If the teardown was ready, only the end of the run kept it from starting.
     if is_ready and why_unstarted:
-        return replace(row, stop=Stop(Cause.RUN_STOPPED, why_unstarted, lifted_by=NeededOptions()))
+        return replace(row, stop=Stop(Cause.RUN_STOPPED, why_unstarted, lifted_by=_NO_OPTIONS))
+    observed = deletions.observed_of(name)
+    if row.stop is None:
+        row = replace(row, stop=_stop_of_waiting_teardown(observed))
     condition = observed.condition if observed else None
     if verdict is Result.FAILED and condition is not None:
         return replace(row, category=condition.category, retryable=condition.retryable)
@@ -115,10 +115,7 @@ def _unfinished_result(document: DesiredUnit) -> Result:
 
 
 def dead_run_rows(deletions: Deletions, owned: Set[str]) -> dict[str, UnitReport]:
-    """Replace `run_rows` in a run with --unit, which deletes nothing, but imports the results of dead runs.
-
-    `owned` names the environment's selected units, which are left out.
-    """
+    """Return the imported results of the units outside `owned`. A run with --unit, which deletes none, shows these."""
     changed_by_dead_runs = deletions.ledger.takeover.touched
     return {name: _dead_run_row(deletions, name) for name in sorted(changed_by_dead_runs - owned)}
 
@@ -196,7 +193,7 @@ def _status_row(deletions: Deletions, name: str, verdict: UnitState, detail: str
 
 
 def _receipt_status(observed: ObservedUnit | None) -> str:
-    """Return the `receipt` field of `nyl status`. A removed unit's receipt is always shown as current."""
+    """Return the `receipt` field of `nyl status`. A removed unit has no new inputs that could outdate it."""
     return "none" if observed is None or observed.receipt is None else "current"
 
 

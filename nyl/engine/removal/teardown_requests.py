@@ -1,7 +1,13 @@
 """Set up a requested teardown, in the same way for `nyl teardown` and for its plan.
 
-For `nyl teardown -e dev --unit db`, `requested_units` checks that `db` is recorded, `request_teardown` adds the request
-to its document in the ledger, and `request_warnings` warns if `db` has Retain or is still in use.
+For `nyl teardown -e dev --unit db`, the caller takes these steps:
+
+1. `requested_units` checks that nyl's state has `db`.
+2. `apply_protections` looks in the source for reasons not to destroy it.
+3. `request_teardown` adds the request to its document in the ledger.
+4. With --all instead of --unit, `hold_undeployed_units` also holds the units that never ran.
+
+`lifecycle` is the part of the run that later decides and executes the teardowns.
 """
 
 from collections.abc import Set
@@ -28,28 +34,36 @@ def requested_units(ledger: Ledger, named: frozenset[str] | None) -> frozenset[s
     if named is None:
         return frozenset(recorded)
     # A killed teardown may have removed a unit already. Repeating its command must not fail for that unit.
-    unknown = unknown_units(named - ledger.takeover.removed, recorded)
+    torn_down_by_dead_runs = ledger.takeover.removed
+    unknown = unknown_units(named - torn_down_by_dead_runs, recorded)
     if unknown:
         raise no_such_unit(ledger.snapshot.environment, unknown[0], recorded)
     return named
 
 
 def apply_protections(
-    lifecycle: LifecycleWork, ledger: Ledger, environment: Environment, recorded: RecordedUnits, intent: TeardownOptions
+    lifecycle: LifecycleWork,
+    ledger: Ledger,
+    environment: Environment,
+    recorded: RecordedUnits,
+    options: TeardownOptions,
 ) -> None:
-    """Make a teardown obey the protections that only the source declares. Raises NylError."""
+    """Tell `lifecycle` which units the source protects from this teardown. Raises NylError."""
     workspace = recorded.workspace
+    # A Terragrunt `exclude` block stops any teardown of its unit.
     lifecycle.obey_exclusions(workspace, environment, partial(commits_for_exclusions, workspace, environment, ledger))
-    if intent.everything:
-        # The state lacks a Retain that was committed after the last reconcile.
-        record_protected_units(workspace, environment, ledger, lifecycle.kinds, recorded.source_commit)
-        # A script with a surviving twin gets no request. It counts as removed from the source instead.
-        lifecycle.disown(ledger.look_alikes)
+    if not options.everything:
+        return
+    # --all also skips `db` if it has Retain, or if it is a script that shares its resources with a unit that stays.
+    record_protected_units(workspace, environment, ledger, lifecycle.kinds, recorded.source_commit)
+    scripts_with_shared_resources = ledger.look_alikes  # filled by the call above
+    # Treat those scripts as no longer declared, because the teardown of a removed script stops for shared resources.
+    lifecycle.disown(scripts_with_shared_resources)
 
 
-def request_teardown(lifecycle: LifecycleWork, ledger: Ledger, units: Set[str], intent: TeardownOptions) -> None:
+def request_teardown(lifecycle: LifecycleWork, ledger: Ledger, units: Set[str], options: TeardownOptions) -> None:
     """Add a teardown request to the units' documents in the ledger. Raises NYL-TEARDOWN-UNSUPPORTED."""
-    requested = lifecycle.record_requests(ledger, units & ledger.recorded.keys(), intent)
+    requested = lifecycle.record_requests(ledger, units & ledger.recorded.keys(), options)
     for name, document in requested.items():
         needs_teardown = document.deletion is not None and document.deletion.intent is DeletionIntent.TEARDOWN
         # A request overrides the deletion policy, so it would even send a unit without a teardown to its driver.
@@ -63,10 +77,11 @@ def hold_undeployed_units(ledger: Ledger, requested: TeardownRequested) -> None:
     if record is None:
         return
     hold = Hold(requested.by, requested.at, requested.reason)
-    declared = DeclaredKinds(record.source_commit, kinds={})
+    unknown_kinds = DeclaredKinds(record.source_commit, kinds={})  # The state has only the names of these units.
     for name in record.ownership:
-        if ledger.desired_of(name) is None and name not in ledger.dropped:
-            ledger.desired[name] = hold_unrecorded_unit(ledger.snapshot.environment, name, hold, declared)
+        is_deleted_by_this_run = name in ledger.dropped
+        if ledger.desired_of(name) is None and not is_deleted_by_this_run:
+            ledger.desired[name] = hold_unrecorded_unit(ledger.snapshot.environment, name, hold, unknown_kinds)
 
 
 def _unsupported(environment: str, unit: str, kind: str) -> NylError:

@@ -7,7 +7,7 @@ Suppose that a run tears down `db`. `driver_options` instructs the driver, which
 | `Removed` | `teardown_checkpoint` | The removal, and the resources that may remain |
 | `Waiting` | `teardown_checkpoint` | The progress from which a later run continues |
 | `Failed` without effects, and no earlier run began the teardown | `unstarted_checkpoint` | No failure |
-| Any other `Failed`, or `Uncertain` | `with_failed_plan_as_start`, then `teardown_checkpoint` | A condition |
+| Any other `Failed`, or `Uncertain` | `reclassify_failed_plan`, then `teardown_checkpoint` | A condition |
 """
 
 from nyl.core.clock import Instant
@@ -40,8 +40,8 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
     match outcome:
         case Removed():
             observed = ObservedUnit(document.unit, receipt)
-            # The driver reports why resources may remain both in advance (`readiness`) and in its outcome.
-            reasons = (*document.readiness, outcome.incomplete)
+            predicted_leftovers = document.readiness
+            reasons = (*predicted_leftovers, outcome.incomplete)
             incomplete = "; ".join(reason for reason in reasons if reason)
             confirmed = outcome.confirmed or _confirmed_by(document)
             return Checkpoint(observed, work=Work.TEARDOWN, removed=True, incomplete=incomplete, confirmed=confirmed)
@@ -65,12 +65,12 @@ def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -
     return Checkpoint(observed, effects=False, work=Work.TEARDOWN)
 
 
-def with_failed_plan_as_start(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
+def reclassify_failed_plan(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
     """Change the category of a teardown's failure from EXECUTION to START if only its plan failed.
 
     Suppose that a run dies during the teardown of `db`, and the next attempt fails while it plans. As EXECUTION, that
     failure would mean that `db` is partly destroyed, and a third attempt would skip the policies that check its plan.
-    The category also changes in a project without policies, because one may be added before that attempt.
+    This applies to each kind that supports policies. The project need not have one yet, as it may be added later.
     """
     outcome = ended.outcome
     if not isinstance(outcome, Failed):

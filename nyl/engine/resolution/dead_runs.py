@@ -65,8 +65,8 @@ def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
 def read_state_or_wait_for_import(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:
     """Read the state once it lacks no results of a dead run. A run that may still be alive is ignored.
 
-    `take` takes the lease for a command that cannot import. It therefore waits until another command has imported the
-    dead runs, or raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED.
+    A command that cannot import dead runs is refused the lease until another command has imported them. `take` requests
+    the lease for such a command, and so waits for that import, or raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED.
     """
     snapshot = store.read()
     availability = assess_lease(snapshot.lease, snapshot.runs, now)

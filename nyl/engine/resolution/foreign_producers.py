@@ -9,7 +9,8 @@ may be outdated. Calling `ForeignProducers` with that address returns the receip
    deploys next shows whether `net` was removed or is not deployed yet.
 4. Return the receipt, if it may be read.
 
-An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed.
+An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed. `moved` offers
+step 3 on its own, and `lost_value` explains an output that a returned receipt lacks.
 """
 
 from collections.abc import Mapping
@@ -53,7 +54,7 @@ class ForeignProducers(Struct, dict=True):
     states: States
     environments: Mapping[str, Environment]
     preceding: Mapping[str, UpstreamOutcome]
-    """The environments that this command has already deployed or planned, with why their units are not ready."""
+    """With `reconcile -e shared -e prod`, the outcome of `shared`: its `failure`, or each unready unit's `obstacle`."""
     source: Source | None = None
     """The commit that the consumer deploys, and from which the producers' addresses come. The default is HEAD."""
     _states_with_names: dict[str, RecordedNames | NylError] = {}
@@ -71,6 +72,7 @@ class ForeignProducers(Struct, dict=True):
         recorded = self._state_with_names(environment)
         if isinstance(recorded, RecordedNames):
             return self._find_in_state(environment, recorded, address, outcome)
+        # If this command has already said why `net` is not ready, that explains more than the unreadable state.
         if obstacle := outcome.obstacle(address.unit):
             return Unavailable(obstacle, is_in_same_command=True)
         return _unreadable_state(environment, recorded)
@@ -95,7 +97,7 @@ class ForeignProducers(Struct, dict=True):
         return None
 
     def lost_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
-        """Explain why a value that a receipt lacks will not come back. Return None if a deployment may provide it."""
+        """Explain why a value is gone for good, or return None. `producer` must be a receipt from this object."""
         address = UnitAddress(producer.provenance.unit, producer.provenance.environment)
         environment = self._present_environment_name(address)
         recorded = self._state_with_names(environment)
@@ -115,7 +117,7 @@ class ForeignProducers(Struct, dict=True):
 
     @cached_property
     def _source(self) -> Source:
-        """The consumer's source. With --worktree, `commit` has its files, and `tip`, the checkout, has its history."""
+        """The consumer's source. Read its files from `commit`, and its history from `tip`."""
         return self.source or Source(str(self.states.workspace.head))
 
     @cached_property
@@ -161,14 +163,16 @@ class ForeignProducers(Struct, dict=True):
         self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
     ) -> ProducerReceipt | Unavailable:
         """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
-        # Once a rename of `net` to `lan` is deployed, the record of `lan` lists its former name, and `find` returns it.
-        found_name = recorded.find(address.unit, self._source)
-        stored_name = found_name or self._name_via_moved_from(recorded.state, address.unit)
+        # Step 2. If a rename of `net` to `lan` is deployed, the state itself leads to `lan`. Otherwise `movedFrom` may.
+        deployed_name = recorded.find(address.unit, self._source)
+        stored_name = deployed_name or self._name_via_moved_from(recorded.state, address.unit)
         document = recorded.state.desired.get(stored_name)
+        # Step 3.
         if document is None and (moved := self._follow_move(recorded, address.unit)) is not None:
             return moved
-        # While a rename is not deployed, the outcome may list the producer under either name.
-        obstacle = outcome.obstacle(found_name or address.unit) or outcome.obstacle(stored_name)
+        obstacle = outcome.obstacle(stored_name)
+        if not deployed_name:  # While a rename is not deployed, the outcome may also use the consumer's name for it.
+            obstacle = outcome.obstacle(address.unit) or obstacle
         if obstacle is not None:
             # A removed unit is listed only because its teardown is pending. Its receipt may still be readable.
             is_removed = document is not None and self._has_left_for_good(document)
@@ -266,8 +270,8 @@ class ForeignProducers(Struct, dict=True):
         return producer
 
     def _with_retest_options(self, producer: ProducerReceipt, document: DesiredUnit | None) -> ProducerReceipt:
-        """If the producer has `declared` attestations, add how to repeat its tests, for a consumer that awaits them."""
-        if document is None or not producer.declared:
+        """Add how to repeat the producer's tests, so that a consumer that waits for an attestation can suggest it."""
+        if document is None or not producer.declared:  # It declares no attestations.
             return producer
         workspace = self.states.workspace
         with suppress(NylError):  # Reading a receipt must not depend on the producer's driver.

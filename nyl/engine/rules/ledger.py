@@ -117,6 +117,11 @@ class Ledger(Struct, dict=True):
         kept = {name: document for name, document in self.snapshot.desired.items() if name not in self.dropped}
         return {**kept, **self.desired}
 
+    @property
+    def torn_down_by_dead_runs(self) -> set[str]:
+        """The units that a dead run tore down, and whose records this run therefore deletes."""
+        return self.dropped & self.takeover.removed
+
     def take_back(self, units: Iterable[str], before: Mapping[str, DesiredUnit]) -> None:
         """Undo changes to the units' desired documents. `before` is an earlier copy of `self.desired`."""
         for unit in units:

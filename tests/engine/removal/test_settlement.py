@@ -21,7 +21,7 @@ from nyl.engine.removal.leaving import (
 )
 from nyl.engine.removal.leaving_reports import recorded_before
 from nyl.engine.removal.teardown_record import remaining_resources
-from nyl.engine.removal.teardown_results import driver_options, teardown_checkpoint, with_failed_plan_as_start
+from nyl.engine.removal.teardown_results import driver_options, reclassify_failed_plan, teardown_checkpoint
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.lifecycle import LifecycleChange
@@ -268,7 +268,7 @@ PARTLY_REMOVED = replace(APPLIED, condition=replace(failed(), work=Work.TEARDOWN
     },
 )
 def test_a_teardowns_failed_plan_is_not_recorded_as_a_failed_destruction(result, known, category):
-    assert with_failed_plan_as_start(result, deleting(STARTED), known).outcome.category is category
+    assert reclassify_failed_plan(result, deleting(STARTED), known).outcome.category is category
 
 
 @table(
