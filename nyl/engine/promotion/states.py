@@ -25,10 +25,12 @@ from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import AttestationReport, Result
+from nyl.engine.prepare.states import States
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestation_status import document_reports, environment_attestation_names
 from nyl.engine.rules.drift import DRIFTED
+from nyl.project.resources import Environment
 from nyl.state.model import renaming
 from nyl.state.model.attestations import (
     ENVIRONMENT_SCOPE,
@@ -441,3 +443,10 @@ def _stored_problem(snapshot: StateSnapshot, unit: str) -> str | None:
         return "not deployed"
     is_current = observed.receipt.execution_key == desired.execution_key and not has_attempt(desired, observed)
     return None if is_current else "outdated"
+
+
+def read_versions(states: States, environment: Environment) -> SettledVersions:
+    """Read an environment's versions without its lease."""
+    store, snapshot = states.read(environment)
+    store.check_project(snapshot)
+    return SettledVersions(store, snapshot)
