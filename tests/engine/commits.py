@@ -124,7 +124,7 @@ class MemoryStates:
     def default_locations(self) -> dict[str, StateLocation]:
         return {name: StateLocation.usual(name) for name in self._fetch()}
 
-    def unchecked_at(self, name: str, location: StateLocation) -> Any:
+    def open_unchecked_at(self, name: str, location: StateLocation) -> Any:
         state = self._fetch()[name]
         if isinstance(state, NylError):
             raise state

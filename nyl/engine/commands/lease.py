@@ -84,7 +84,7 @@ def recorded_store(workspace: Workspace, name: str) -> StateStore:
         if store is None:
             raise
         return store
-    return states.unchecked(environment)
+    return states.open_unchecked(environment)
 
 
 def _break_warning(environment: str, broken: Lease, *, declared: bool) -> Diagnostic:
@@ -147,7 +147,7 @@ def _find_undeclared(states: States, name: str, unknown_name: NylError) -> State
     If the remote is unreachable, raise the caller's error `unknown_name`, with that fact added to its message.
     """
     default_location = StateLocation.usual(name)
-    store = states.unchecked_at(name, default_location)
+    store = states.open_unchecked_at(name, default_location)
     access = store.access
     try:
         fetched = access.fetch_tips()
@@ -165,7 +165,7 @@ def _find_undeclared(states: States, name: str, unknown_name: NylError) -> State
         raise state_moved(store.refs, record.moved)
     # The lease and the run refs may have been configured with another prefix than refs/nyl.
     prefix = record.location.get("coordinationRefPrefix", default_location.coordination_prefix)
-    return states.unchecked_at(name, replace(default_location, coordination_prefix=prefix))
+    return states.open_unchecked_at(name, replace(default_location, coordination_prefix=prefix))
 
 
 def _lookup_error(unknown_name: NylError, unreachable: NylError) -> NylError:

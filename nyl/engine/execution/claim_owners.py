@@ -44,7 +44,7 @@ def owners_in_other_environments(states: States, environment: str) -> Mapping[st
     found |= states.read_all(declared[name] for name in sorted(declared.keys() - {environment}))
     for name, location in undeclared_locations(states).items():
         try:
-            store = states.unchecked_at(name, location)  # opens it without an Environment
+            store = states.open_unchecked_at(name, location)  # opens it without an Environment
             found[name] = store, store.read(cached=True)
         except NylError as error:
             # Other errors mean that the branch holds no usable state, for example because the state was moved.

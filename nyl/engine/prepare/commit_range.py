@@ -5,7 +5,7 @@ If a commit edits only `web.yaml`, which does not mention `db`, then its parent 
 
 import posixpath
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from msgspec import Struct
 
@@ -27,10 +27,7 @@ _LARGEST_BATCH = 2048
 
 
 class CommitRange:
-    """The local commits that `tip` has and `bases` lack. `graph` maps each to its parents, children first.
-
-    Changes are read in growing batches, because most searches end early.
-    """
+    """The local commits that `tip` has and `bases` lack. `graph` maps each to its parents, children first."""
 
     def __init__(self, workspace: Workspace, tip: str, *bases: str) -> None:
         self._workspace = workspace
@@ -44,9 +41,9 @@ class CommitRange:
         parentless = [commit for commit, parents in self.graph.items() if not parents]
         self._with_hidden_parents = {commit for commit in parentless if lacks_parents(workspace.repository, [commit])}
 
-    def is_complete(self, commits: tuple[str, ...]) -> bool:
-        """Return whether none of these commits has parents that a shallow clone hides."""
-        return self._with_hidden_parents.isdisjoint(commits)
+    def has_hidden_parents(self, commits: Iterable[str]) -> bool:
+        """Return whether any of these commits has parents that a shallow clone hides."""
+        return not self._with_hidden_parents.isdisjoint(commits)
 
     def changed_words(self, commit: str) -> frozenset[str]:
         """Return the names of the YAML, JSON and nyl.toml files that differ from the child, and their resources' words.
@@ -59,6 +56,7 @@ class CommitRange:
 
     def _read_batch(self, first: str) -> None:
         start = self._order.index(first)
+        # The batches start small and grow, because most searches end early.
         size = min(_FIRST_BATCH + len(self._words), _LARGEST_BATCH)
         pairs = [(commit, self.child_of[commit]) for commit in self._order[start : start + size]]
         changes = changed_blobs(self._workspace.repository, pairs, (*SUFFIXES, FILE_NAME))
@@ -75,24 +73,20 @@ class CommitRange:
 
 
 class UnitReader(Struct):
-    """Reads one unit's declarations, under any of `names`, from the commits of a history.
-
-    Loading a commit is slow. Searches go from children to parents, so a commit reuses its child's result, unless they
-    differ in nyl.toml, an Environment, an EnvironmentGroup or a file that mentions one of `names`.
-    """
+    """Reads one unit's declarations, under any of `names`, reusing a child commit's result if possible."""
 
     unit: UnitIdentity
     names: frozenset[str]
-    history: CommitRange
+    commits: CommitRange
     load_commit: Callable[[str], CommitDeclarations]
     by_commit: dict[str, tuple[Declaration, ...]] = {}
 
     def declarations_at(self, commit: str) -> tuple[Declaration, ...]:
         """Return the unit's declarations in a commit, and add them to `by_commit`."""
         if commit not in self.by_commit:
-            child = self.history.child_of.get(commit)
+            child = self.commits.child_of.get(commit)
             relevant_words = self.names | _AFFECTS_ALL_UNITS
-            if child in self.by_commit and self.history.changed_words(commit).isdisjoint(relevant_words):
+            if child in self.by_commit and self.commits.changed_words(commit).isdisjoint(relevant_words):
                 self.by_commit[commit] = self.by_commit[child]
             else:
                 self.by_commit[commit] = self.load_commit(commit).declarations(self.unit, self.names)

@@ -3,9 +3,6 @@
 Suppose that one commit gives `db` the `deletionPolicy` Retain, and the next deletes its file. If the environment never
 ran the first commit, only the history shows that `db` must not be torn down. A `Declaration` is the unit's YAML
 document in one commit, with its policy, labels and former names.
-
-`DeclarationHistory` finds the commits that add, remove or disable a unit, and its `Lineage`: the last declaration on
-each merged branch.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -31,27 +28,28 @@ class DeclarationHistory:
         self._workspace = workspace
         self._remote = SourceRemote(workspace)
         self._load_commit = cache(partial(CommitDeclarations, workspace, environment))
-        self._graphs: dict[str, CommitRange] = {}
+        self._ranges: dict[str, CommitRange] = {}
         self.has_commit = cache(self._remote.has_commit)
         self._merge_base = cache(partial(fetch_merge_base, self._remote.refs))
 
     def lineage(self, unit: UnitIdentity, commit: str) -> Lineage | None:
-        """Search back from a commit for a unit's last declarations, or return None if the history is unavailable.
+        """Search back from a commit for a unit's newest declaration on each merged branch.
 
-        A shallow clone is deepened as needed. Raises NYL-REMOTE-UNAVAILABLE.
+        If main deletes `db` after a1, and merges a branch that still has it at b1, the result has those of a1 and b1.
+        A shallow clone is deepened as needed. Returns None if history is missing, and raises NYL-REMOTE-UNAVAILABLE.
         """
         if declaration := self.selected(unit, commit):
             return Lineage(newest={commit: declaration})
         # Before each repetition, `deepening` fetches more history.
         for _ in deepening(self._remote.refs, commit):
-            if commit not in self._graphs:
-                self._graphs[commit] = CommitRange(self._workspace, commit)
-            history = self._graphs[commit]
-            lineage = self._search(unit, history)
-            # The search ran out of parents at `roots`. If a shallow clone hides some there, they may declare the unit.
-            if history.is_complete(lineage.roots):
+            if commit not in self._ranges:
+                self._ranges[commit] = CommitRange(self._workspace, commit)
+            commits = self._ranges[commit]
+            lineage = self._search(unit, commits)
+            # `roots` are the oldest commits searched. Parents that a shallow clone hides there may declare the unit.
+            if not commits.has_hidden_parents(lineage.roots):
                 return lineage
-            del self._graphs[commit]  # Its graph lacks the commits that the next fetch adds.
+            del self._ranges[commit]  # It lacks the commits that the next fetch adds.
         return None
 
     def selected(self, unit: UnitIdentity, commit: str) -> Declaration | None:
@@ -67,42 +65,40 @@ class DeclarationHistory:
     ) -> bool:
         """Return whether a branch, such as a hotfix, has added, removed or disabled a unit since it forked.
 
-        If a hotfix forks from main at A and adds B and C, then `bases`, the merge bases, are `[A]`, and `tip` is C.
-        `source` is the commit to deploy: C, or with --worktree a snapshot of C with the uncommitted changes.
+        `bases` are the commits at which it forked, and `tip` is its newest one. `source` is the commit to deploy:
+        `tip`, or with --worktree a snapshot of it with the uncommitted changes. Without `bases`, all history counts.
 
-        Without `bases`, all history counts. A shallow clone is deepened as needed, and unavailable history counts as a
-        change. Raises NYL-REMOTE-UNAVAILABLE.
+        A shallow clone is deepened as needed, and missing history counts as a change. Raises NYL-REMOTE-UNAVAILABLE.
         """
-        # Only this comparison sees uncommitted changes, so if there is no A to compare `source` with, use C.
         at_source = _names_and_enabled(self.under_any_name(unit, names, source))
-        at_fork = (_names_and_enabled(self.under_any_name(unit, names, commit)) for commit in bases or [tip])
-        if at_source not in at_fork:
-            return True
-        # A and C are also equal if B adds the unit and C removes it.
-        return self._any_commit_changes(unit, names, tip, bases)
+        baselines = bases or [tip]  # Comparing `source` with `tip` still finds the uncommitted changes.
+        at_baselines = (_names_and_enabled(self.under_any_name(unit, names, commit)) for commit in baselines)
+        differs_from_baselines = all(each != at_source for each in at_baselines)
+        # If the branch adds `db` and removes it again, both ends are equal, so also check each commit between them.
+        return differs_from_baselines or self._any_commit_changes(unit, names, tip, bases)
 
     def _any_commit_changes(self, unit: UnitIdentity, names: frozenset[str], tip: str, bases: Sequence[str]) -> bool:
         refs = self._remote.refs
         for _ in deepening(refs, tip):
-            history = CommitRange(self._workspace, tip, *bases)
-            for commit in self._commits_changing_ownership(unit, names, history):
-                # A shallow clone hides the ancestors of A, so `history` may wrongly include one through a merge.
-                predates_fork = search_history(refs, commit, tips=bases)
-                if not predates_fork:
+            commits = CommitRange(self._workspace, tip, *bases)
+            for commit in self._commits_changing_ownership(unit, names, commits):
+                # In a shallow clone, Git may not see that a commit is older than the fork, and list it in `commits`.
+                is_ancestor_of_base = search_history(refs, commit, tips=bases)
+                if not is_ancestor_of_base:
                     return True
-            if history.is_complete(tuple(history.graph)):  # No commit of the branch has hidden parents.
+            if not commits.has_hidden_parents(commits.graph):
                 return False
         return True
 
     def _commits_changing_ownership(
-        self, unit: UnitIdentity, names: frozenset[str], history: CommitRange
+        self, unit: UnitIdentity, names: frozenset[str], commits: CommitRange
     ) -> Iterator[str]:
         """Yield the commits that add, remove or disable the unit, compared with every parent.
 
         Merging a branch that only predates a change therefore does not count as a change.
         """
-        reader = UnitReader(unit, names, history, self._load_commit)
-        for commit, parents in history.graph.items():
+        reader = UnitReader(unit, names, commits, self._load_commit)
+        for commit, parents in commits.graph.items():
             ownership = _names_and_enabled(reader.declarations_at(commit))
             if parents and all(_names_and_enabled(reader.declarations_at(parent)) != ownership for parent in parents):
                 yield commit
@@ -125,12 +121,12 @@ class DeclarationHistory:
         """Return the best common ancestor of a recorded commit and a local one, if it is available."""
         return self._merge_base(commit, other) if self.has_commit(commit) else None
 
-    def _search(self, unit: UnitIdentity, history: CommitRange) -> Lineage:
+    def _search(self, unit: UnitIdentity, commits: CommitRange) -> Lineage:
         """Search for the unit, and repeat the search with each name that it was renamed to."""
         names = frozenset({unit.name})
         while True:
-            reader = UnitReader(unit, names, history, self._load_commit)
-            lineage = find_lineage(unit.name, history.graph, reader.declarations_at)
+            reader = UnitReader(unit, names, commits, self._load_commit)
+            lineage = find_lineage(unit.name, commits.graph, reader.declarations_at)
             new_names = {each.name for declarations in reader.by_commit.values() for each in declarations} - names
             if not new_names:
                 return lineage

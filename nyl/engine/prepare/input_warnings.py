@@ -12,7 +12,7 @@ from nyl.units.source_tree import SourceTree
 
 
 def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceTree) -> list[Diagnostic]:
-    """Raise NYL-SOURCE-INPUT for an input that is stored in Git LFS, or warn if the unit may not read it."""
+    """Raise NYL-SOURCE-INPUT for an input that is stored in Git LFS, or warn if the unit might never read it."""
     candidates = set(tree.filtered.lfs_files if tree.filtered else ())
     paths = [(source, file.path) for source, file in selection.files if file.path in candidates]
     # `parse` applies `is_pointer` to each file, and caches the results under the given name.
@@ -23,10 +23,10 @@ def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceT
 def submodule_warnings(environment: str, units: Iterable[UnitCommits]) -> Iterator[Diagnostic]:
     """Warn about globs that could match inside a submodule that is not an input, as `vendor/**` in `vendor/lib`."""
     for commits in units:
-        for group in commits.inputs.files:
+        for group in commits.inputs.files:  # Each group has globs that the driver matches against one commit.
             fix = (
                 "add the submodule's path to `spec.files`, or exclude it with a leading `!`"
-                if group.submodules
+                if group.submodules  # The driver accepts submodules as inputs.
                 else "commit those files directly to this repository, or narrow the path to exclude the submodule"
             )
             for glob, missed in skipped_submodules(group, commits.contents[group.source]):

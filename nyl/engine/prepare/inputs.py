@@ -128,7 +128,7 @@ def _unit_inputs(commits: UnitCommits, selection: InputSelection, digests: Mappi
             # Distinguish a symlink from a regular file that contains the same bytes.
             digest = digest_bytes(f"symlink {digest}".encode())
         # A file that matches a Terraform unit's globs is *unused* if the module never reads it. It is recorded with a
-        # mark that keeps it out of the execution key. It is still checked out, so a private checkout must list it.
+        # mark that keeps it out of the execution key. Only a private checkout needs it in `paths`, as others have it.
         is_unused = (source, file.path) in selection.unused
         hashed_files.append(InputFile(file.name, digest, file.executable, source, unused=is_unused))
         if selection.is_private or not is_unused:

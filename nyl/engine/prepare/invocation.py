@@ -267,14 +267,14 @@ def open_invocation(
     invocation.snapshot_commit = snapshot.commit if snapshot else None
     rendered: dict[str, RenderedEnvironment] = {}
     # During this loop, the first read of a promotion record fetches the states of all selected environments together.
-    invocation.states.batch(environment.name for environment in selected)
+    invocation.states.set_batch(environment.name for environment in selected)
     for declared in selected:
         try:
             source = _choose_source(invocation, declared, choice, snapshot, requires_promotion, promotions or {})
             rendered[declared.name] = render_environment(workspace, declared, source, invocation.sources)
         except NylError as error:
             invocation.failures[declared.name] = error.about(environment=declared.name)
-    invocation.states.batch(())  # Stop fetching them together.
+    invocation.states.set_batch(())  # Stop fetching them together.
     invocation.rendered = rendered
     invocation.producers = _producers(invocation, [environment.name for environment in selected])
     invocation.order = order_environments(invocation.producers)

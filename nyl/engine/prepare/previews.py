@@ -96,7 +96,7 @@ def hidden_states(states: States) -> dict[str, ReadState | NylError]:
         if name in declared and declared[name].state == location:
             continue
         label = f"{name} on {location.desired_ref}"
-        store = states.unchecked_at(name, location)
+        store = states.open_unchecked_at(name, location)
         try:
             found[label] = store, store.read(cached=True)
         except NylError as error:

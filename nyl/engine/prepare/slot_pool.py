@@ -1,8 +1,9 @@
 """Provide the *slots* in which units run: working directories that serve one unit at a time, and keep their checkouts.
 
 A command opens one `slot_pool`. To run a unit, it takes a free slot with `SlotPool.slot`, and `Slot.prepare` resets
-that slot to the unit's checkouts. Suppose that `db` has `source: {path: vpc, revision: v1}`. It has two *sources*, the
-run's source commit (MAIN) and `v1`, so the result is like `{MAIN: Path("slot-0/0"), "/source": Path("slot-0/1")}`.
+that slot to the unit's checkouts. Suppose that `db` has `source: {path: vpc, revision: v1}`. It reads two *sources*:
+the run's source commit, whose key is MAIN, and `v1`, whose key is the JSON pointer of that field in the spec. The
+result is like `{MAIN: Path("slot-0/0"), "/source": Path("slot-0/1")}`.
 """
 
 import os
@@ -20,7 +21,7 @@ from nyl.engine.prepare.checkouts import CheckoutRequest, UnitCheckouts
 from nyl.engine.prepare.content import MAIN
 
 if TYPE_CHECKING:
-    from nyl.git.worktree.checkouts import CheckoutSlot
+    from nyl.git.worktree.checkouts import ReusableCheckout
     from nyl.git.worktree.inotify import Watch
 
 
@@ -48,7 +49,7 @@ class Slot(Struct):
 
     folder: Path
     environ: Mapping[str, str]
-    checkouts: "dict[tuple[int, Path, bool], CheckoutSlot]" = {}
+    checkouts: "dict[tuple[int, Path, bool], ReusableCheckout]" = {}
     """The checkouts that earlier units have left, by `_checkout_key`."""
 
     def prepare(
@@ -57,13 +58,12 @@ class Slot(Struct):
         """Reset the slot to a unit's checkouts. Return the project's directory in each source's checkout.
 
         Without `all_submodules`, only the submodules among the unit's inputs are checked out. With `check_filters`,
-        raises NYL-SOURCE-INPUT if an input file is encrypted.
+        raises NYL-SOURCE-INPUT if a Git filter has left an input file encrypted.
         """
-        requests = enumerate(unit_checkouts.layout.requests)
+        requests = enumerate(unit_checkouts.layout.requests)  # One per commit, which several sources may share.
         roots = [self._checkout(index, request, all_submodules, check_filters) for index, request in requests]
-        index_by_source = unit_checkouts.layout.places
-        commits = unit_checkouts.contents
-        return {source: roots[index] / commits[source].folder for source, index in index_by_source.items()}
+        root_by_source = {source: roots[index] for source, index in unit_checkouts.layout.places.items()}
+        return {source: root / unit_checkouts.contents[source].folder for source, root in root_by_source.items()}
 
     def watch_reads(self, unit_checkouts: UnitCheckouts) -> "Watch | None":
         """Record which files are read in the prepared checkout of the source commit, until its next reset.
@@ -83,23 +83,25 @@ class Slot(Struct):
                 self._reset_empty_directory("")  # A unit without a checkout may have written files there.
 
     def _checkout(self, index: int, request: CheckoutRequest, all_submodules: bool, check_filters: bool) -> Path:
-        if request.paths == ():
+        needs_no_files = request.paths == ()  # None stands for the whole commit.
+        if needs_no_files:
             return self._reset_empty_directory(request.content.folder)
         key = _checkout_key(index, request)
         if key not in self.checkouts:
-            from nyl.git.worktree.checkouts import CheckoutSlot
+            from nyl.git.worktree.checkouts import ReusableCheckout
 
             directory = self.folder / str(len(self.checkouts))
-            self.checkouts[key] = CheckoutSlot(directory, request.content.repository, self.environ)
-        # The top-level repository and its submodules.
-        repositories = request.with_filter_settings(request.clones(all_submodules=all_submodules))
-        replaced = request.replaced_files(repositories)  # For example, the files that git-crypt decrypts.
+            self.checkouts[key] = ReusableCheckout(directory, request.content.repository, self.environ)
+        repository_and_submodules = request.clones(all_submodules=all_submodules)
+        # A Git filter such as git-crypt changes files on checkout. The unit gets its settings and its output.
+        repositories = request.with_filter_settings(repository_and_submodules)
+        filtered_files = request.replaced_files(repositories)
         if check_filters:
-            request.check_inputs(replaced)
-        return self.checkouts[key].reset(request.content.commit, request.paths_with_attributes, repositories, replaced)
+            request.check_inputs(filtered_files)
+        paths = request.paths_with_attributes  # Includes the .gitattributes files that apply to the requested paths.
+        return self.checkouts[key].reset(request.content.commit, paths, repositories, filtered_files)
 
     def _reset_empty_directory(self, project_folder: str) -> Path:
-        """Recreate `empty/` with an empty project directory, for a unit that needs no files."""
         from nyl.git.worktree.scans import remove
 
         root = self.folder / "empty"
@@ -143,7 +145,7 @@ class SlotPool:
             yield slot
 
     def secondary(self) -> "SlotPool":
-        """Return a second pool, for policies. In this one, they could wait forever for the slots of their own units."""
+        """Return a separate pool for policies. A unit holds its slot while its policy runs, so none may be free."""
         with self._lock:
             self._secondary = self._secondary or SlotPool(self._make_folder, self._count, self._environ)
             return self._secondary

@@ -29,7 +29,7 @@ def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_o
             # If `main` points to the commit, that is its branch, so ignore other refs. Still keep other tips of `main`:
             # offline, the group has both the local `main` and the fetched one, which may be ahead.
             other_tips = [(ref, tip) for ref, tip in other_tips if ref in refs_at_commit]
-        ahead = {tip: ref for ref, tip in other_tips if precedes(remote.repository, remote.refs, commit, tip, ())}
+        ahead = {tip: ref for ref, tip in other_tips if precedes(remote.repository, remote.refs, commit, tip, refs=())}
         group_contains_commit = bool(refs_at_commit or ahead)
         if group_contains_commit:
             # `has_commit` fetches the tip's files, which are still missing if its branch only matches a glob.
@@ -62,7 +62,7 @@ def _candidate_tip_groups(
         yield [(revision, tip) for tip in remote.revision_tips(revision, as_of)[:1]]
         return
     yield read(likeliest_refs(remote, environment, commit))
-    # The second group has all protected refs. Globs are listed only if no named ref is at the commit.
+    # Next, try protected refs such as `main`. If none is at the commit, add those matching a glob like `release/*`.
     patterns = protected_patterns(remote, environment)
     tips = read([pattern for pattern in patterns if "*" not in pattern])
     if all(tip != commit for _, tip in tips):

@@ -1,8 +1,8 @@
 """Give drivers the whole project at a commit, and keep what they load from it for the rest of the command.
 
 A KubernetesPublication renders manifests in a `RenderSession`, and pushes them to the Git branch that a `Publication`
-describes. Its driver does both through a `SourceProject`, a set of callbacks. Each private method below implements the
-callback of the same name, and imports the Kubernetes code only when it is called.
+describes. Its driver does both through a `SourceProject`, a set of callbacks. The private methods below implement them,
+and import the Kubernetes code only when they are called.
 
 Charts may be downloaded with secrets. `secrets_from` names their environment, or is None for shared secrets.
 """
@@ -35,7 +35,7 @@ class SourceProjects:
     def __init__(self, workspace: Workspace, author: Identity | None = None) -> None:
         self._workspace = workspace
         self._author = author
-        self._carry_files: CarryFiles | None = None
+        self._carry_files: CarryFiles | None = None  # Reads the untracked build outputs that a render needs.
         self._sessions: dict[tuple[str, str | None], RenderSession] = {}
         self._projects: dict[tuple[str, str | None], SourceProject] = {}
         self._branch_locks: dict[tuple[str, str], Lock] = {}
@@ -76,16 +76,16 @@ class SourceProjects:
             cache=self._workspace.cache,
             own_url=self._own_url(),
             committer=self._committer,
-            incarnation=self._incarnation,
-            state_of=self._state_of,
-            exclusively=self._exclusively,
+            incarnation=self._owner_status,
+            state_of=self._state_location,
+            exclusively=self._branch_lock,
             check_project=self._check_project,
             clock=self._workspace.clock,
-            checked_out=partial(self._checked_out, secrets_from),
+            checked_out=partial(self._project_at_head, secrets_from),
             peek_publication=self._peek_publication,
         )
 
-    def _checked_out(self, secrets_from: str | None) -> SourceProject | None:
+    def _project_at_head(self, secrets_from: str | None) -> SourceProject | None:
         """Return the project at HEAD, which can be newer than a promoted source commit."""
         head = self._workspace.head
         return None if head is None else self.at(head, environment=secrets_from)
@@ -98,7 +98,7 @@ class SourceProjects:
             if not self._workspace.project_at(commit).config.helm_repositories:
                 secrets_from = None  # No chart needs a secret, so all environments can share one session.
             if (commit, secrets_from) not in self._sessions:
-                if self._carry_files is None:  # It reads the untracked build outputs that a render needs.
+                if self._carry_files is None:
                     self._carry_files = open_carry_files(self._workspace)
                 options = RenderOptions(offline=self._workspace.is_local)
                 session = commit_session(self._workspace, commit, options, self._carry_files)
@@ -118,7 +118,7 @@ class SourceProjects:
 
         return peek_publication(self._workspace, publication)
 
-    def _exclusively(self, publication: "Publication") -> Lock:
+    def _branch_lock(self, publication: "Publication") -> Lock:
         """Return the lock that keeps this process's units from pushing to the same branch concurrently."""
         from nyl.git.config import comparable_url
 
@@ -139,7 +139,7 @@ class SourceProjects:
         identity = commit_identity(self._workspace, self._author)
         return CommitAuthor(identity, self._workspace.clock.now().epoch_seconds)
 
-    def _incarnation(self, index: "Index") -> Incarnation:
+    def _owner_status(self, index: "Index") -> Incarnation:
         """Look up whether the unit that published some manifests, according to their index, still exists."""
         from nyl.engine.prepare.tree_owner import find_owner
 
@@ -151,7 +151,7 @@ class SourceProjects:
 
         check_published_project(self._workspace, target, published)
 
-    def _state_of(self, environment: str) -> "OwnerPlace | None":
+    def _state_location(self, environment: str) -> "OwnerPlace | None":
         """Return the repository, ref and path of an environment's state, which published manifests record."""
         from nyl.engine.prepare.tree_owner import owner_place
 

@@ -89,13 +89,13 @@ def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> 
         return
     default_branch = remote.default_pattern
     if workspace.config.secrets.uses_sops:
-        remote.watch([default_branch, *remote.branch_names])  # It or the checkout's branch may have newer secrets.
+        remote.watch([default_branch, *remote.branch_names])  # These branches may have a newer SOPS file.
     for environment in environments:
         revision = environment.source.revision
         remote.watch(() if environment.allow_unprotected_source else protected_patterns(remote, environment))
         if revision is not None:
             # An old job is stopped if `spec.source` has since changed on the default branch.
-            remote.watch([default_branch], revision)
+            remote.watch([default_branch], revision=revision)
 
 
 def decide_source(workspace: Workspace, environment: Environment, override: str | None) -> Source:
@@ -159,7 +159,7 @@ def as_squashed(workspace: Workspace, source: Source) -> str:
 
 
 def allowed_tips(workspace: Workspace, environment: Environment) -> Iterator[str]:
-    """Yield the commits in which to look for a unit's declaration: the source commit, then each allowed ref's tip."""
+    """Yield the commits that an environment may deploy: its source commit, if valid, then each allowed ref's tip."""
     remote = SourceRemote(workspace)
     with suppress(NylError):
         commit = decide_source(workspace, environment, override=None).commit

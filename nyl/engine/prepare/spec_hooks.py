@@ -2,8 +2,8 @@
 
 * *Expansion*, before validation: `expand_units` lets the driver add project configuration to the spec, such as the
   `fromUnit` references in the unit's DeploymentTarget.
-* *Completion*, once the references have values: `completions` lets the driver add the inputs that it has to compute,
-  here by rendering the Releases. That can be slow, so `cached_completions` only reads the driver's cache.
+* *Completion*, once the references have values: `completer` lets the driver add the inputs that it has to compute,
+  here by rendering the Releases. That can be slow, so `cached_completer` only reads the driver's cache.
 """
 
 from collections.abc import Callable, Mapping
@@ -25,7 +25,7 @@ from nyl.units.driver import Driver, ResolvedUnit
 from nyl.units.source_project import SourceProject
 
 CompletionOf = Callable[[CheckedUnit, Mapping[str, Any]], Completion | None]
-"""Completes a resolved spec, or returns None if the result would have to be computed. Raises NylError."""
+"""Completes a resolved spec. Only a `cached_completer` returns None, if it has no result. Raises NylError."""
 
 
 def expand_units(
@@ -66,13 +66,13 @@ def expansion_errors(environment: str, rendering: Rendering, expansions: Mapping
     ]
 
 
-def completions(environment: str, source: SourceProject | None) -> CompletionOf:
+def completer(environment: str, source: SourceProject | None) -> CompletionOf:
     """Return a function that completes specs, however slow that is. Without `source`, it leaves them unchanged."""
     return _Completions(environment, source, lambda driver, unit, project: driver.complete(unit, project))
 
 
-def cached_completions(environment: str, source: SourceProject | None) -> CompletionOf:
-    """Like `completions`, but the function only looks up results in the driver's cache."""
+def cached_completer(environment: str, source: SourceProject | None) -> CompletionOf:
+    """Like `completer`, but the function only looks up results in the driver's cache."""
     return _Completions(environment, source, lambda driver, unit, project: driver.recall(unit, project))
 
 

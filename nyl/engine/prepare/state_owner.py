@@ -1,7 +1,7 @@
 """Record which project a state belongs to, and reject a state that another project owns.
 
 Suppose that `shop/nyl.toml` and `blog/nyl.toml` both declare `dev`, so that both would use `nyl/dev/desired`. `shop`
-writes first, and `record` puts its path into state.yaml. When `blog` then opens that state, `check` rejects it.
+writes first, and `project_field` puts its path into state.yaml. When `blog` then opens that state, `check` rejects it.
 Early versions of nyl did not write that `project` field, so `check` infers the owner of a state that lacks it.
 """
 
@@ -24,13 +24,13 @@ class WorkspaceOwner:
         self._location = location
         self._projects = ProjectOwnership(workspace)
 
-    def record(self) -> Data:
+    def project_field(self) -> Data:
         """Return the `project` field of state.yaml."""
         identity = project_identity(self._workspace)
         fields = {"path": f"/{identity.path}", "repository": identity.repository, "commit": self._workspace.head}
         return {name: value for name, value in fields.items() if value}
 
-    def is_recorded(self, record: StateRecord) -> bool:
+    def is_up_to_date(self, record: StateRecord) -> bool:
         """Return whether state.yaml (`record`) can keep its `project` field, which a move or rename outdates."""
         is_preview = self._location.is_disposable  # Only `nyl preview up` updates the field in a preview's state.
         return is_preview or _recorded_project(record) == project_identity(self._workspace)
@@ -39,7 +39,7 @@ class WorkspaceOwner:
         """Raise NYL-STATE-FOREIGN if the state belongs to another project. A moved or renamed project is accepted."""
         name = snapshot.environment
         commits = self._source_commits(snapshot)
-        # If the workspace and the owner both keep the state with their sources, they share one repository.
+        # If neither project keeps the state in a separate repository, both have their sources in this one.
         has_separate_repository = self._location.repository is not None or "repository" in snapshot.record.location
         has_units_or_runs = bool(snapshot.desired or snapshot.runs)
         recorded_owner = RecordedOwner(

@@ -10,7 +10,7 @@ With --local, a command works offline on a *local copy* of the state. Its commit
 from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
@@ -39,33 +39,30 @@ _COORDINATION_REFS = f"{_WILDCARD_LOCATION.coordination_prefix}/*"
 _DEFAULT_REFS = RefPatterns(
     tips=(_WILDCARD_LOCATION.desired_ref, _WILDCARD_LOCATION.observed_ref), complete=(_COORDINATION_REFS,)
 )
-"""The refs of every state at a default location. A fetch needs the history of `complete`, but not that of `tips`."""
+"""The refs of every state at a default location. Only the leases and run refs are always fetched with their history."""
 _PREVIEW_PATTERNS = RefPatterns(tips=(f"{PREVIEW_REFS}*",), complete=(_COORDINATION_REFS,))
 
 ReadState = tuple[StateStore, StateSnapshot]
 
 
-class _Batch(Struct):
-    """The environments whose refs are added to every fetch from their repository, to save round trips."""
-
-    names: frozenset[str] = frozenset()
-    has_all: bool = False
-    stores: dict[str, StateStore] = {}
-    """Stores opened only to ask which refs to fetch. They skip the check for unpublished work."""
-
-    def __contains__(self, name: str) -> bool:
-        return self.has_all or name in self.names
-
-
 class States(Struct, dict=True):
     """Opens and reads the states of a workspace's environments.
+
+    Method             Opens                                         Checks for unpublished work
+    store              the remote state, or with --local the copy    without --local
+    open_unchecked     the same, only for reading                    no
+    open_remote        the remote state                              no
+    open_local_copy    the local copy                                no
 
     A method that ends in `_at` takes a name and a location, so it also works for an environment that is not declared.
     """
 
     workspace: Workspace
     _stores: dict[str, StateStore] = {}
-    _batch: _Batch = field(default_factory=_Batch)
+    _batch: frozenset[str] = frozenset()
+    """The environments whose refs are added to every fetch from their repository, to save round trips."""
+    _batches_all: bool = False
+    _batch_stores: dict[str, StateStore] = {}  # Opened only to ask which refs to fetch.
 
     def store(self, environment: Environment) -> StateStore:
         """Open the remote state or, with --local, the local copy. Repeated calls return the same store.
@@ -73,28 +70,28 @@ class States(Struct, dict=True):
         Without --local, raises NYL-STATE-UNPUBLISHED if the local copy has unpublished work.
         """
         if environment.name not in self._stores:
-            store = self.unchecked(environment)
+            store = self.open_unchecked(environment)
             if not store.access.is_local and isinstance(store.access.remote, Remote):
                 check_published(store.access)
             self._stores[environment.name] = store
         return self._stores[environment.name]
 
-    def unchecked(self, environment: Environment) -> StateStore:
+    def open_unchecked(self, environment: Environment) -> StateStore:
         """Open a state like `store`, but do not check for unpublished work. The caller must not write state."""
-        return self.unchecked_at(environment.name, environment.state)
+        return self.open_unchecked_at(environment.name, environment.state)
 
-    def unchecked_at(self, environment: str, location: StateLocation) -> StateStore:
-        """Like `unchecked`, for any location."""
+    def open_unchecked_at(self, environment: str, location: StateLocation) -> StateStore:
+        """Like `open_unchecked`, for any location."""
         if self.workspace.is_local:
-            return self._local_at(environment, location)
-        return self.online_at(environment, location)
+            return self._open_local_copy_at(environment, location)
+        return self.open_remote_at(environment, location)
 
-    def online(self, environment: Environment) -> StateStore:
+    def open_remote(self, environment: Environment) -> StateStore:
         """Open the remote state, even with --local."""
-        return self.online_at(environment.name, environment.state)
+        return self.open_remote_at(environment.name, environment.state)
 
-    def online_at(self, environment: str, location: StateLocation) -> StateStore:
-        """Like `online`, for any location."""
+    def open_remote_at(self, environment: str, location: StateLocation) -> StateStore:
+        """Like `open_remote`, for any location."""
         workspace = self.workspace
         url = _push_url(location)
         if url is None:
@@ -104,11 +101,11 @@ class States(Struct, dict=True):
         # A state in another repository is fetched into a separate local repository, its mirror.
         return self._open(environment, location, mirror(workspace.repository, workspace.cache_folder, url))
 
-    def local(self, environment: Environment) -> StateStore:
+    def open_local_copy(self, environment: Environment) -> StateStore:
         """Open the local copy, even without --local."""
-        return self._local_at(environment.name, environment.state)
+        return self._open_local_copy_at(environment.name, environment.state)
 
-    def _local_at(self, name: str, location: StateLocation) -> StateStore:
+    def _open_local_copy_at(self, name: str, location: StateLocation) -> StateStore:
         workspace = self.workspace
         url = _push_url(location)
         if url is not None:
@@ -118,13 +115,13 @@ class States(Struct, dict=True):
             origin: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
         else:
             origin = own_remote(workspace)
-        online = self._open(name, location, origin)
+        remote_store = self._open(name, location, origin)
         if not isinstance(origin, Remote):
-            return online  # Without a remote, the state is already local and needs no copy.
-        # Until the copy has unpublished work, its `followed` refs show the commits that this clone has last `seen` on
-        # the remote. Those are known without a fetch.
-        read_known_tips = online.access.seen.newest_known_tips
-        copy = LocalCopy(origin.repository, origin.description, followed=online.refs.state, seen=read_known_tips)
+            return remote_store  # Without a remote, the state is already local and needs no copy.
+        # Until its first local commit, the copy mirrors the last commits that this clone has seen on the remote.
+        desired_and_observed_refs = remote_store.refs.state
+        read_last_seen = remote_store.access.seen.newest_known_tips
+        copy = LocalCopy(origin.repository, origin.description, followed=desired_and_observed_refs, seen=read_last_seen)
         return self._open(name, location, copy, is_local=True)
 
     def _open(
@@ -145,7 +142,7 @@ class States(Struct, dict=True):
             owner=WorkspaceOwner(workspace, location),
             fetcher=self._fetcher,
             secrets=workspace.stored_secrets,
-            on_snapshot=workspace.track_override,
+            on_snapshot=workspace.track_override,  # Remembers the states that may have a rollback or hotfix.
         )
         return StateStore(parts, environment, location)
 
@@ -154,7 +151,7 @@ class States(Struct, dict=True):
 
         If the environment is not in the batch, all environments join the batch, so that further reads need no fetch.
         """
-        if environment.name not in self._batch:
+        if not self._is_batched(environment.name):
             self.batch_all()
         store = self.store(environment)
         return store, store.read(cached=True)
@@ -173,7 +170,7 @@ class States(Struct, dict=True):
 
     def snapshot_at(self, name: str, location: StateLocation) -> StateSnapshot:
         """Read a state, and raise NYL-STATE-FOREIGN if it belongs to another project."""
-        store = self.unchecked_at(name, location)
+        store = self.open_unchecked_at(name, location)
         snapshot = store.read(cached=True)
         store.check_project(snapshot)
         return snapshot
@@ -184,7 +181,7 @@ class States(Struct, dict=True):
         pattern = _WILDCARD_LOCATION.desired_ref
         listing = self._fetcher.cached(remote, [pattern])
         if listing is None:
-            if self._batch.has_all and isinstance(remote, Remote):
+            if self._batches_all and isinstance(remote, Remote):
                 # Unlike a listing, this fetch includes the batch, so later reads can reuse it.
                 listing = self._fetcher.fetch(remote, _WILDCARD_LOCATION, RefPatterns(tips=(pattern,)))
             else:
@@ -241,7 +238,7 @@ class States(Struct, dict=True):
 
     def preview(self, name: str) -> ReadState | None:
         """Read a preview if it exists, reusing a fetch like `read`. Raises NYL-STATE-FOREIGN and read errors."""
-        store = self.online_at(name, StateLocation.of_preview(name))
+        store = self.open_remote_at(name, StateLocation.of_preview(name))
         try:
             snapshot = store.read(cached=True)
         except NylError as error:
@@ -251,14 +248,17 @@ class States(Struct, dict=True):
         store.check_project(snapshot)
         return (store, snapshot) if snapshot.record.preview else None
 
-    def batch(self, names: Iterable[str]) -> None:
+    def set_batch(self, names: Iterable[str]) -> None:
         """Replace the batch with these environments."""
-        self._batch.names = frozenset(names)
-        self._batch.has_all = False
+        self._batch = frozenset(names)
+        self._batches_all = False
 
     def batch_all(self) -> None:
-        """Add all environments to the batch, even undeclared ones."""
-        self._batch.has_all = True
+        """Replace the batch with all environments, even undeclared ones."""
+        self._batches_all = True
+
+    def _is_batched(self, name: str) -> bool:
+        return self._batches_all or name in self._batch
 
     def invalidate(self) -> None:
         """Make the next read fetch again."""
@@ -266,20 +266,21 @@ class States(Struct, dict=True):
 
     @cached_property
     def _fetcher(self) -> StateFetcher:
+        # Before each fetch, the fetcher asks `_batched_refs` which refs to add.
         return StateFetcher(omits_history=self.workspace.repository.is_shallow, companions=self._batched_refs)
 
     def _batched_refs(self, location: StateLocation) -> list[RefPatterns]:
         """Return the refs of the batched environments that share a location's repository."""
-        if not self._batch.has_all and not self._batch.names:
+        if not self._batches_all and not self._batch:
             return []
         url = _push_url(location)
-        refs = [_DEFAULT_REFS] if self._batch.has_all and url is None else []
+        refs = [_DEFAULT_REFS] if self._batches_all and url is None else []
         for name, environment in self.workspace.worktree.environments.items():
-            if name in self._batch and _push_url(environment.state) == url:
-                if name not in self._batch.stores:
-                    self._batch.stores[name] = self.online(environment)
+            if self._is_batched(name) and _push_url(environment.state) == url:
+                if name not in self._batch_stores:
+                    self._batch_stores[name] = self.open_remote(environment)
                 # Each store caches which refs it has seen, so ask the one that the command reads from, if any.
-                store = self._stores.get(name, self._batch.stores[name])
+                store = self._stores.get(name, self._batch_stores[name])
                 refs.append(store.access.patterns())
         return refs
 

@@ -35,9 +35,9 @@ def uncommitted_notice(
     projects = (workspace.worktree, workspace.project_at(source.commit))
     relevant = {file for project in projects for file in _declaration_files(project, environment.name)}
     # Globs are matched against a commit's listing. To find new input files, make up a listing of the changed files.
-    changed_files = replace(workspace.content(source.commit), entries=_placeholder_listing(changed))
-    for declared, resolved in units:
-        relevant.update(_input_files(declared, resolved, source.commit, changed_files.selected_paths))
+    changed_matching = replace(workspace.content(source.commit), entries=_placeholder_listing(changed)).selected_paths
+    for commits, inputs in units:
+        relevant.update(_input_files(commits, inputs, source.commit, changed_matching))
     if relevant.isdisjoint(changed):
         return ()
     commands = "plan and reconcile" if environment.allow_unprotected_source else "plan"
@@ -97,13 +97,13 @@ def _placeholder_listing(paths: Collection[str]) -> TreeListing:
 
 
 def _input_files(
-    declared: UnitCommits, resolved: UnitInputs, head: str, changed_matching: Callable[[Iterable[str]], set[str]]
+    commits: UnitCommits, inputs: UnitInputs, head: str, changed_matching: Callable[[Iterable[str]], set[str]]
 ) -> Iterator[str]:
     """Yield a unit's input files in commit `head`, and the changed files that its globs match, which may be new."""
-    for files in declared.inputs.files:
-        if declared.contents[files.source].commit != head:
+    for files in commits.inputs.files:
+        if commits.contents[files.source].commit != head:
             continue  # These files come from another revision or repository.
-        yield from resolved.paths[files.source]
+        yield from inputs.paths[files.source]
         # With an ignore file such as `.dockerignore`, `globs` are literal directory names, and cannot be matched.
         # A new file in such a directory therefore causes no warning.
         if not files.ignore:

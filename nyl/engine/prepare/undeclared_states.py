@@ -39,7 +39,6 @@ def undeclared_locations(states: States) -> dict[str, StateLocation]:
 
 
 def _undeclared_in_clone(states: States) -> dict[str, StateLocation]:
-    """List the undeclared states in the clone's own refs, except those that were deleted or moved."""
     repository = states.workspace.repository
     declared = states.workspace.worktree.declared
     remote = remote_name(repository)
@@ -47,8 +46,8 @@ def _undeclared_in_clone(states: States) -> dict[str, StateLocation]:
     tips = {f"refs/heads/nyl/{branch}": commit for branch, commit in branches.items()}
     found: dict[str, StateLocation] = {}
     for name, location in _without_declared(default_locations_in(tips), declared).items():
-        documents = states.online_at(name, location).access.documents
-        if documents.is_live(tips[location.desired_ref]):
+        documents = states.open_remote_at(name, location).access.documents  # Opening does not contact the remote.
+        if documents.is_live(tips[location.desired_ref]):  # The state was neither deleted nor moved.
             found[name] = location
     return found
 

@@ -125,7 +125,7 @@ def analyzes_sources(units: Iterable[RenderedUnit], driver_of: Callable[[Rendere
     return any(hasattr(driver_of(unit), "source_analysis") for unit in units)
 
 
-def requires_directories(rendering: Rendering, driver_of: Callable[[RenderedUnit], Driver]) -> bool:
+def has_directory_dependencies(rendering: Rendering, driver_of: Callable[[RenderedUnit], Driver]) -> bool:
     """Return whether any unit can depend on others by their directories, as with Terragrunt's `dependency` blocks."""
     analyses = (source_analysis(unit, driver_of(unit)) for unit in rendering.units.values())
     return any(analysis and analysis.requires for analysis in analyses)

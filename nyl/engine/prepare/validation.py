@@ -26,7 +26,7 @@ from nyl.engine.prepare.units import (
     analyzes_sources,
     declared_inputs,
     environment_dependencies,
-    requires_directories,
+    has_directory_dependencies,
 )
 from nyl.engine.rules.stages import matching_pipelines
 from nyl.git.project_remote import own_place
@@ -77,8 +77,8 @@ class ProjectCheck:
     * On a resource, as with `terraform_remote_state`. These never cause an error, so a caller can save time with
       `infers_resource_dependencies=False`.
 
-    A unit's files may be in another revision or in a submodule. With `workspace`, they are fetched, and otherwise left
-    out. Without it, pass `repository`, so that a source with the project's own URL is not taken for another repository.
+    A unit's files may be in another revision or in a submodule. To fetch them, pass `workspace`. To leave them out,
+    pass `repository` instead, which only serves to recognize a source that has the project's own URL.
     """
 
     def __init__(
@@ -214,7 +214,7 @@ class ProjectCheck:
     def _with_dependencies_from_files(self, environment: Environment, rendering: Rendering) -> Rendering:
         if self._tree is None:
             return rendering
-        if requires_directories(rendering, self._driver_of):
+        if has_directory_dependencies(rendering, self._driver_of):
             rendering = self._directory_edges.add(environment, rendering)
         if self._infers_resource_dependencies and analyzes_sources(rendering.units.values(), self._driver_of):
             rendering = self._resource_edges.add(environment, rendering)
@@ -280,7 +280,6 @@ def kubernetes_errors(
 
 
 def _state_branch_errors(project: Project, repository: Repository) -> Iterator[Diagnostic]:
-    """Yield an error for each target that publishes to a state branch."""
     from nyl.engine.prepare.state_refs import StateBranches
     from nyl.kubernetes.declared.declarations import declared_target
 

@@ -20,7 +20,7 @@ from nyl.engine.model.references import Reference, substitute
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.environment_lookup import preview_environment
 from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.spec_hooks import completions
+from nyl.engine.prepare.spec_hooks import completer
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.producers import ProducerReceipt
@@ -143,8 +143,8 @@ def _corrected(
 
         check_same_place(recorded.spec, prepared.rendered.source_project.project)
     resolved = substitute(spec, {reference.pointer: resolver.resolve(reference) for reference in unit.references})
-    # A driver may add further inputs to the spec. `completions` always computes them, so it does not return None.
-    complete = completions(prepared.name, prepared.rendered.source_project)
+    # A driver may add further inputs to the spec. `completer` always computes them, so it does not return None.
+    complete = completer(prepared.name, prepared.rendered.source_project)
     completion = complete(unit, resolved)
     assert completion is not None
     return replace(

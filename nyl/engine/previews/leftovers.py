@@ -32,7 +32,7 @@ def _orphan_warnings(states: States, name: str) -> Iterator[Diagnostic]:
     """Warn about another project's expired preview if that project is not in the checkout, and so never prunes it."""
     with suppress(NylError):
         workspace = states.workspace
-        record = states.online_at(name, StateLocation.of_preview(name)).read(cached=True).record
+        record = states.open_remote_at(name, StateLocation.of_preview(name)).read(cached=True).record
         file = posixpath.join((record.project or {}).get("path", "/"), FILE_NAME).lstrip("/")
         is_expired = record.preview is not None and record.preview.expires_at <= workspace.clock.now()
         if is_expired and not (workspace.root / file).is_file():
@@ -43,7 +43,7 @@ def _orphan_warnings(states: States, name: str) -> Iterator[Diagnostic]:
 
 def late_run_warnings(states: States, name: str, refs: Mapping[str, str]) -> Iterator[Diagnostic]:
     """Warn about the runs that pushed results after their preview was removed. Their refs are the only record."""
-    access = states.online_at(name, StateLocation.of_preview(name)).access
+    access = states.open_remote_at(name, StateLocation.of_preview(name)).access
     for run, commit in RefTips(access.refs, refs).of_runs(RunRefKind.RUNS).items():
         with suppress(NylError):  # an unreadable run may be a declared environment's, whose commands report it
             ref = access.coordination.run(run, commit)

@@ -33,7 +33,7 @@ def write_record(
         summary = {"sourceCommit": record.source_commit, "expiresAt": record.expires_at.iso_seconds()}
         stored = replace(snapshot.record, preview=record)
         if archive:  # the project's path must be the one in the source commit
-            stored = replace(stored, project=WorkspaceOwner(workspace, transaction.store.refs.location).record())
+            stored = replace(stored, project=WorkspaceOwner(workspace, transaction.store.refs.location).project_field())
         draft = replace(changes(snapshot), summary=summary, record=stored)
         return with_commit_message(
             workspace, StateOperation(operation, snapshot.environment), StateChange(draft), actor

@@ -328,7 +328,7 @@ def _delete_refs(states: States, request: TeardownRequest, expected_commit: str 
     """Raise NYL-PREVIEW-CHANGED if a run has used the preview since its state was at `expected_commit`."""
     workspace = states.workspace
     name = request.environment
-    store = states.online_at(name, StateLocation.of_preview(name))
+    store = states.open_remote_at(name, StateLocation.of_preview(name))
     identity = commit_identity(workspace, request.author)
     transaction = Transaction(workspace, store, _OPERATION, identity, request.wait_lease, imports=True)
     if delete_refs(store.access, transaction.request, request.wait_lease, expected_commit):
@@ -341,7 +341,7 @@ def _delete_refs(states: States, request: TeardownRequest, expected_commit: str 
 def _clean_up(states: States, request: TeardownRequest) -> EnvironmentReport:
     """Delete the refs of a command that outlived the preview's removal, or warn if they have results."""
     name = request.environment
-    refs = states.online_at(name, StateLocation.of_preview(name)).access.fetch_tips()
+    refs = states.open_remote_at(name, StateLocation.of_preview(name)).access.fetch_tips()
     if refs.state:  # The state ref exists, although no preview was found on it.
         return EnvironmentReport(name, preview=PreviewReport(name))
     result_warnings = tuple(late_run_warnings(states, name, refs.commits))

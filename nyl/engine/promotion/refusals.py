@@ -1,7 +1,7 @@
 """Explain why `nyl promote` refuses a version, and what the user can do about it.
 
 A PromotionPath (`search.path`) leads from a `source` environment to a target, which stores a `record` of each
-promotion. A version *qualifies* if it has the attestations and soak time that the path requires, and has no
+promotion. A version *qualifies* if it has the required *evidence*, which is attestations and soak time, and has no
 *rejection*: a failed test, or a rollback from it. A request is *automatic* if it names no version.
 A `Phrase` has one wording for terminals, and another for GitHub workflows.
 """
@@ -40,7 +40,6 @@ def unqualified_error(search: Search) -> NylError:
 
 
 def _no_candidate(search: Search, choose_another: str) -> tuple[str, str]:
-    """Return the message and fix for a request that matches no version."""
     request = search.request
     source = search.path.from_environment
     if request.state_revision is not None:
@@ -63,27 +62,28 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
     commit = version.settled.source_commit
     is_automatic = not search.request.names_version
     promote_by_name = command("promote", path=search.path.name, revision=commit[:12], reason="TEXT")
-    if is_automatic and search.goes_back(commit):  # It is older than the commit that was last promoted.
+    if is_automatic and search.goes_back(commit):  # The commit is older than the last promoted one.
         fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", promote_by_name)
         return Code.PROMOTE_ROLLBACK, fix
-    if rejections := search.blocking(search.rejections(version)):  # those that no option overrides
+    source_has_moved_on = version.ended_at is not None  # It has changed or drifted since it settled on this version.
+    # `blocking` omits the rejections that the request's options have already overridden.
+    if rejections := search.blocking(search.rejections(version)):
         failed_in_source = all(isinstance(one, FailedAttestation) and one.environment == source for one in rejections)
-        can_retest = failed_in_source and version.ended_at is None  # The source still runs this version unchanged.
+        can_retest = failed_in_source and not source_has_moved_on
         first_fix = retest_fix(source, version, rejections) if can_retest else choose_another
         return _rejection_code(rejections), Sentence(first_fix, "; ", _override_fix(search, commit))
-    only_attestations = Requirements(search.requirements.level, soak_time=None)
-    requires_attestations = only_attestations.level is EvidenceLevel.ATTESTED
-    if requires_attestations and not version.declared:  # Its commit declares no attestations.
+    evidence_level = search.requirements.level
+    if evidence_level is EvidenceLevel.ATTESTED and not version.declared:  # Its commit declares no attestations.
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
-    elif version.ended_at is not None:  # The source has changed or drifted since it settled.
+    elif source_has_moved_on:
         waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
         # The workflow `nyl-promote` has no input that waives evidence.
         fix = choose_another if is_automatic else Sentence(choose_another, Phrase(waive, in_workflow=""))
-    elif missing_evidence(version, only_attestations, search.now):
+    elif missing_evidence(version, Requirements(evidence_level, soak_time=None), search.now):
         fix = Sentence(retest_fix(source, version, rejections=()), ", or ", choose_another)
     elif is_automatic and search.undone_message(version):  # The source has since reverted it.
         fix = Sentence(f"wait for a newer version in {source}, or run ", promote_by_name)
-    elif version.soaked_until(search.now) < search.now:  # A live or unimported run has stopped the soak time.
+    elif version.soaked_until(search.now) < search.now:  # An unfinished run has stopped the soak time.
         fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose_another)
     else:
         fix = Sentence("wait until the soak time ends, or ", choose_another)
@@ -129,7 +129,7 @@ def rejection_notice(search: Search, record: PromotionRecord, severity: Severity
     reasons = enumerated(describe_rejection(each, path.from_environment, commit) for each in rejections)
     message = f"Commit {commit[:12]} is promoted to {path.to_environment}, but has since been rejected: {reasons}."
     fix = "promote a corrected version"
-    # Suggest returning to a record whose commit is older than that of the last promotion.
+    # If the target received v1 before the rejected v2, suggest promoting v1 again, which withdraws v2.
     records = search.histories.records_to_restore(path)
     if older := next((each for each in records if search.goes_back(each.source_commit)), None):
         withdraw = command("promote", path=path.name, revision=older.source_commit[:12], reason="TEXT")

@@ -104,15 +104,14 @@ def _undeployable(survey: Survey, unit: CheckedUnit, obstacle: Unavailable) -> N
 
 
 def _rerun_warnings(environment: str, survey: Survey) -> tuple[Diagnostic, ...]:
-    """Warn about the scripts that a rollback runs again, and say how to start it."""
     to_recover = [unit for unit in survey.prepared.order if _needs_recovery(survey, unit)]
     scripts = list(_rerun_scripts(survey, to_recover))
     if not scripts:
         return ()
     message = f"The rollback runs these scripts again in {environment}: {', '.join(scripts)}."
     reconcile = Sentence("run ", command("reconcile", environment, no_destroy=True), " to roll back")
-    # A `Phrase` has one text for terminals, and another for reports on GitHub. The workflow `nyl-promote` reconciles
-    # automatically, so its report explains how to review the scripts first (`REVIEW_SCRIPTS`).
+    # In a terminal, the fix ends with "run `nyl reconcile ...` to roll back". The workflow `nyl-promote` reconciles
+    # automatically, so its report has `REVIEW_SCRIPTS`: "to check them before they run, select `plan-only` ...".
     if to_recover:
         check = f"check what the last execution of {enumerated(to_recover)} changed and run "
         retries = listed(retry_command(environment, unit) for unit in to_recover)

@@ -13,7 +13,8 @@ These obstacles would keep v3 from qualifying:
 * It lacks the *evidence* that the path requires: attestations and soak time.
 * It is *undone*: dev has since returned to an older commit, or reverted one of its changes.
 
-A version's ID is its `desired_commit`, a commit of nyl's state. A record has it in `record.state.desired_commit`.
+A `SettledVersion` is one deployment in dev. Its ID is its `desired_commit`, a commit of nyl's state, which a record has
+in `record.state`. A `Version` is only a source commit and values, so several deployments can have the same one.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -93,7 +94,7 @@ class Search(Struct, frozen=True, dict=True):
     now: Instant
     declared_paths: Collection[str]
     histories: Stages | None = None
-    """Looks up commit ancestry, and the past promotions and tests of each environment. Every command passes it."""
+    """Looks up commit ancestry, past promotions and past tests. If None, the checks that need them are skipped."""
 
     @property
     def source_versions(self) -> SettledVersions:
@@ -155,7 +156,10 @@ class Search(Struct, frozen=True, dict=True):
         return self.source_versions.named(record.state.desired_commit)
 
     def find(self) -> SettledVersion | None:
-        """Return the newest candidate that qualifies, or that is already promoted, even if it has failed since."""
+        """Return the newest candidate that qualifies, or None.
+
+        The promoted version v2 counts even if it has failed since, but only if it is named or dev still runs it.
+        """
         return next((each for each in self._candidates() if self.is_promoted(each) or not self.obstacles(each)), None)
 
     def is_promoted(self, version: SettledVersion) -> bool:
@@ -163,7 +167,7 @@ class Search(Struct, frozen=True, dict=True):
         return _is_recorded(self.path_record, self.path, version)
 
     def obstacles(self, version: SettledVersion) -> tuple[str, ...]:
-        """Return why a version does not qualify. Only a request that names it may go back or promote it if undone."""
+        """Return why a version does not qualify. If the request names it, it may go back or be undone."""
         commit = version.settled.source_commit
         source = self.path.from_environment
         is_automatic = not self.request.names_version
@@ -172,12 +176,11 @@ class Search(Struct, frozen=True, dict=True):
             return (
                 f"it would move {self.path.to_environment} back from commit {self.last_promotion.source_commit[:12]}",
             )
-        # Each failed attestation is described as a rejection. Tell `missing_evidence` to ignore those, so that none is
-        # listed twice. --ignore-attestation is applied by `blocking`.
-        already_reported = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
-        requirements = replace(self.requirements, ignored=already_reported)
         reasons = [describe_rejection(each, source, commit) for each in self.blocking(self.rejections(version))]
-        reasons += missing_evidence(version, requirements, self.now, version.drifts if requirements.soak_time else ())
+        # Failed attestations are rejections, and were handled above, so `missing_evidence` must not list them again.
+        failed = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
+        drifts = version.drifts if self.requirements.soak_time else ()  # Drift only affects the soak time.
+        reasons += missing_evidence(version, replace(self.requirements, ignored=failed), self.now, drifts)
         if not reasons and is_automatic and self.undone_message(version):
             return (f"{source} has since undone it",)
         return tuple(reasons)
@@ -186,8 +189,8 @@ class Search(Struct, frozen=True, dict=True):
         """Return what has rejected a record's version since it was promoted."""
         version = self.version_of(record)
         found = self.histories.rejections(self.path, Version.of(record), version, record) if self.histories else ()
-        # Leave out the rejections that a person accepted in this promotion. Also leave out unreadable environments:
-        # the target has accepted this version before, so their outage must not prevent a rollback.
+        # Leave out the rejections that a person accepted in this promotion. Also leave out an environment that cannot
+        # be read (`UnreadableStage`): the target has had this version before, so an outage must not prevent a rollback.
         return tuple(each for each in found if not (isinstance(each, UnreadableStage) or is_overridden(each, record)))
 
     def rejections(self, version: SettledVersion) -> tuple[Rejection, ...]:
@@ -264,8 +267,7 @@ class Search(Struct, frozen=True, dict=True):
             )
         else:
             for version in self._recent():
-                # Skip the promoted version once the source has moved on. If nothing newer qualifies, `nyl promote` then
-                # fails instead of reporting "unchanged".
+                # If dev has moved on from v2 and v3 does not qualify, fail instead of reporting v2 as "unchanged".
                 was_promoted = record is not None and record.state.desired_commit == version.desired_commit
                 if not was_promoted or version is self.source_versions.current:
                     yield version

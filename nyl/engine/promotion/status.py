@@ -42,7 +42,7 @@ def with_promotions(
     """Add the status of the paths that lead to each environment. This never changes the exit code."""
     paths = {section.environment: states.workspace.worktree.paths_to(section.environment) for section in sections}
     sources = [path.from_environment for incoming in paths.values() for path in incoming]
-    states.batch([*paths, *sources])  # fetch their states together
+    states.set_batch([*paths, *sources])  # fetch their states together
     status_of = partial(_status, states, revision=revision, prepare=prepare)
     return tuple(replace(each, promotions=tuple(map(status_of, paths[each.environment]))) for each in sections)
 

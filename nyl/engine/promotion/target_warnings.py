@@ -35,7 +35,7 @@ def undone_hotfix_warnings(
 def rotated_secret_warnings(
     workspace: Workspace, environment: Environment, snapshot: StateSnapshot
 ) -> list[Diagnostic]:
-    """Warn about the target's rotated secrets."""
+    """Return the warnings about the SOPS file and its rotated secrets that a plan of the target would show."""
     if not workspace.config.secrets.uses_sops:
         return []
     with suppress(NylError):

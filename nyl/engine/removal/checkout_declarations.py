@@ -44,7 +44,7 @@ def retained_in_checkout(
     history = DeclarationHistory(workspace, environment)
     for document in documents:
         lineage = history.lineage(document.unit, head) or Lineage()
-        for commit, declaration in lineage.newest.items():
+        for commit, declaration in lineage.newest.items():  # Each merged branch has its own newest declaration.
             if declaration.policy is not DeletionPolicy.RETAIN:
                 continue
             # If `source` has inherited this Retain, its own history decides. It may have removed the Retain on purpose.

@@ -33,14 +33,15 @@ class DeclaredTwins:
         self.scripts_in = cache(self._scripts)
 
     def find(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield a leaving script's twins, first those in its own environment."""
+        """Yield a leaving script's twins, first those in its own environment. A twin is a kind of `LookAlike`."""
         for environment in (self._environment, *self._other_environments()):
             other_environment = None if environment == self._environment else environment
             for unit in self.scripts_in(environment).values():
-                if not self._matches(leaving, UnitAddress(unit.name, environment), unit.spec):
+                if not self._shares_claim_or_teardown(leaving, UnitAddress(unit.name, environment), unit.spec):
                     continue
+                shares_claim = have_claims(leaving.spec, unit.spec)  # If both have claims, only a shared one matches.
                 if (
-                    have_claims(leaving.spec, unit.spec)
+                    shares_claim
                     or self._is_new(unit, environment, leaving)
                     or self._has_copied_teardown(unit, environment, leaving)
                 ):
@@ -54,10 +55,10 @@ class DeclaredTwins:
         project = self._workspace.partial_project_at(self._commit)
         return sorted(project.environments.keys() - {self._environment})
 
-    def _matches(self, leaving: DesiredUnit, address: UnitAddress, spec: Data) -> bool:
+    def _shares_claim_or_teardown(self, leaving: DesiredUnit, address: UnitAddress, spec: Data) -> bool:
         """Return whether two scripts share a claim or, unless both have claims, have the same teardown."""
-        # If `db` reads an output of `net`, and `database` reads it from `lan`, the commit may have renamed `net` too.
-        # The two references therefore count as equal, unless `net` is still declared.
+        # Teardowns can refer to outputs. If that of `db` reads one from `net`, and that of `database` from `lan`, they
+        # still count as the same if `net` is no longer declared, because the commit may have renamed it too.
         still_declared = self._declared_units(self._commit, self._environment).keys()
         return has_same_teardown(leaving, address, spec, still_declared)
 
@@ -67,14 +68,14 @@ class DeclaredTwins:
         last_run = self._ledger.snapshot.environment_record
         commits = self._last_run_commits()
         if last_run is not None and environment == self._environment:
-            # The state lists the units of the last run, so that run's commit need not be rendered.
+            # The state lists the units that the last run selected (`ownership`), so its commit need not be rendered.
             if names.isdisjoint(last_run.ownership):
                 return True
             commits = [commit for commit in commits if commit != last_run.source_commit]
-            # Suppose that the last run already had `database`, but skipped `db` because of a hold or --unit. Older nyl
-            # releases recorded no twin then, so also compare with the commit that `db` was deployed from.
-            was_skipped = leaving.deletion is None and leaving.unit.name not in last_run.ownership
-            if was_skipped:
+            # If the last run no longer selected `db`, but recorded no deletion, a hold or --unit made it skip `db`.
+            # That run may already have had `database`, which older nyl releases did not record as a twin. So also
+            # compare with the commit that `db` was deployed from.
+            if leaving.unit.name not in last_run.ownership and leaving.deletion is None:
                 commits.append(leaving.source_commit)
         # If a force push has dropped a commit, nothing shows that it had the unit.
         return any(
@@ -88,7 +89,8 @@ class DeclaredTwins:
         if _directory(unit.spec) != _directory(leaving.spec):
             return False
         address = UnitAddress(unit.name, environment)
-        return any(not self._matches(leaving, address, spec) for spec in self._earlier_specs(unit, environment))
+        earlier_specs = self._earlier_specs(unit, environment)
+        return any(not self._shares_claim_or_teardown(leaving, address, spec) for spec in earlier_specs)
 
     def _earlier_specs(self, unit: RenderedUnit, environment: str) -> Iterator[Data]:
         """Yield a unit's specs from before this commit: from this environment's state, or else from Git."""

@@ -31,16 +31,14 @@ class Deletions(Struct, frozen=True, dict=True):
     ledger: Ledger
     """The state before the run (`snapshot`), the run's changes (`desired`), and those of dead runs (`takeover`)."""
     settlement: LifecycleChanges = field(default_factory=lambda: LifecycleChanges({}))
-    """Step 1: the selected units with their kinds (`owned`), and those that left or returned, as `db` did."""
+    """Step 1: the selected units with their kinds (`owned`), and those that left, like `db`, or returned."""
     record: TeardownRecord = field(default_factory=TeardownRecord)
     """Step 2: whether each leaving unit is torn down, retained or released, with copies of its documents."""
     outcome: RunOutcome = field(default_factory=RunOutcome)
-    """Step 3: the teardowns that ran (`ended`)."""
+    """Step 3: the results of the teardowns that ran."""
     before: Mapping[str, ObservedUnit] = {}
     """The observed documents before the run."""
     source_commit: str = ""
-
-    # The groups of units that a report lists
 
     def decided(self) -> Iterator[str]:
         """Yield the units with a teardown decision, like `db`. A held one that is still selected is not listed here."""
@@ -66,15 +64,13 @@ class Deletions(Struct, frozen=True, dict=True):
         """Return the tombstones that are released because their name is declared again with another kind."""
         return self.settlement.having(LifecycleChange.RELEASED)
 
-    # One unit
-
     def is_selected(self, name: str) -> bool:
         """Return whether the environment selects a unit with this name."""
         return name in self.settlement.owned
 
     def has_just_left(self, name: str) -> bool:
-        """Return whether this run, and not an earlier one, has marked a leaving unit."""
-        return name in self.settlement.moves
+        """Return whether this run, and not an earlier one, has recorded a unit as leaving."""
+        return name in self.settlement.moves  # The units whose lifecycle has changed.
 
     def never_ran(self, name: str) -> bool:
         """Return whether a decided unit was deleted without a teardown, because it never ran."""
@@ -102,18 +98,17 @@ class Deletions(Struct, frozen=True, dict=True):
         return self.record.decisions[name].reason
 
     def _held_document(self, name: str) -> DesiredUnit | None:
-        """Return a held unit's document, from which `describe_held_unit` explains what follows the hold."""
         document = self.ledger.desired_of(name)
         declared_kind = self.settlement.owned.get(name)
         if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
             return document
-        # The unit was removed or changed its kind, so return a copy whose hold lists the deletion as pending.
-        return with_pending(document, HeldDeclaration(self.source_commit, declared_kind, None))
+        # If the unit was removed or changed its kind, return a copy that is described as "a deletion is pending at a1".
+        return with_pending(document, HeldDeclaration(self.source_commit, declared_kind, key=None))
 
     def kind_of(self, name: str) -> str:
         """Return a unit's kind, even if the run has deleted its documents."""
-        before_marking = self.settlement.before.get(name)
-        document = self.ledger.desired_of(name) or before_marking or self.ledger.snapshot.desired.get(name)
+        before_leaving = self.settlement.before.get(name)
+        document = self.ledger.desired_of(name) or before_leaving or self.ledger.snapshot.desired.get(name)
         return document.unit.kind if document else ""
 
     def observed_of(self, name: str) -> ObservedUnit | None:
@@ -130,8 +125,6 @@ class Deletions(Struct, frozen=True, dict=True):
         if observed.teardown is not None:
             return observed.teardown.run
         return observed.receipt.run if observed.receipt else None
-
-    # The whole run
 
     @property
     def details(self) -> dict[str, object]:
@@ -188,7 +181,7 @@ class Deletions(Struct, frozen=True, dict=True):
         return failures
 
     @cached_property
-    def has_planned_teardown(self) -> bool:
-        """Whether a teardown waits for --allow-teardown, and its driver reports a change digest."""
+    def any_teardown_has_plan(self) -> bool:
+        """Whether --allow-teardown would start a teardown that has a plan, which a person should review first."""
         needed_options = (decision.needed_options for decision in self.record.decisions.values())
         return any(options.teardown and options.has_plan for options in needed_options if options is not None)

@@ -29,7 +29,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.slot_pool import SlotPool
-from nyl.engine.prepare.spec_hooks import CompletionOf, cached_completions, completions
+from nyl.engine.prepare.spec_hooks import CompletionOf, cached_completer, completer
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.ancestry import UnitVersion
 from nyl.engine.rules.attempts import last_success
@@ -198,8 +198,8 @@ def own_inputs(
 
     `fingerprints` caches the commands' results by unit name and digest of the resolved spec. Evaluators may share it.
     """
-    completions_of = cached_completions if slots is None else completions
-    complete = completions_of(prepared.name, prepared.rendered.source_project)
+    make_completer = cached_completer if slots is None else completer
+    complete = make_completer(prepared.name, prepared.rendered.source_project)
     if fingerprints is None:
         fingerprints = {}
     inputs = _key_inputs(invocation, prepared, slots, fingerprints)

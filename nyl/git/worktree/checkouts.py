@@ -1,6 +1,6 @@
 """Temporary checkouts in which units run, and which are reset and reused instead of being checked out again.
 
-The caller calls `CheckoutSlot.reset` before each unit, and `close` at the end. Suppose that a unit edits `main.tf` and
+Call `ReusableCheckout.reset` before each unit, and `close` at the end. Suppose that a unit edits `main.tf` and
 creates `.terraform`. The next reset deletes both paths, and has Git restore `main.tf`. There are two ways to find them:
 
 * A *scan* compares each path's *stamp* (its type, size, timestamps and inode) with the one in Git's index. The first
@@ -57,7 +57,7 @@ class _Target(NamedTuple):
     """None selects the whole commit, and an empty tuple selects no files."""
 
 
-class CheckoutSlot:
+class ReusableCheckout:
     """A checkout used by one unit at a time.
 
     The files are in `<folder>/tree`. nyl checks them out with the Git directory `<folder>/git`, which borrows the

@@ -55,7 +55,7 @@ def test_a_commit_that_the_remote_lacks_blocks_until_it_is_dropped(known: World)
     with pytest.raises(NylError) as caught:
         States(opened).store(dev)
     assert caught.value.diagnostic.code is Code.STATE_UNPUBLISHED
-    assert States(opened).unchecked(dev).read().observed_commit == known.state()
+    assert States(opened).open_unchecked(dev).read().observed_commit == known.state()
     report = reset_state(opened, ("dev",), "not nyl's", None)
     assert report.details["commits"] == 1
     States(opened).store(dev)

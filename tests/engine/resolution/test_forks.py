@@ -45,7 +45,7 @@ def commits(tmp_path_factory):
 def open_forks(commits, root, source, *documents):
     workspace = Workspace.open(root, commits.environ, StillClock(), lambda _: None)
     ledger = Estate(state=snapshot(*((document, None) for document in documents))).ledger()
-    return Forks(workspace, prepared(source), States(workspace).unchecked(environment()), ledger)
+    return Forks(workspace, prepared(source), States(workspace).open_unchecked(environment()), ledger)
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.worktree import checkouts as module
-from nyl.git.worktree.checkouts import CheckoutSlot
+from nyl.git.worktree.checkouts import ReusableCheckout
 from tests.git.building import Scene
 from tests.support.process.processes import run_git
 
@@ -29,7 +29,7 @@ class Checkouts:
         scene.git("rm", "-q", "-r", "a/b")
         self.new = scene.commit("New")
         self.repository = scene.open()
-        self.slot = CheckoutSlot(scene.folder / "slot", self.repository, scene.environ)
+        self.slot = ReusableCheckout(scene.folder / "slot", self.repository, scene.environ)
         self.tree = self.slot.reset(self.old)
         self.fresh = _picture(self.tree)
         scene.calls.commands.clear()
@@ -188,7 +188,7 @@ def test_changed_files_are_undone_without_a_scan(checkouts: Checkouts, monkeypat
 
 def test_a_directory_that_was_replaced_is_watched_again(scene: Scene) -> None:
     scene.write("a/b/file", "")
-    slot, commit = CheckoutSlot(scene.folder / "slot", scene.open(), scene.environ), scene.commit()
+    slot, commit = ReusableCheckout(scene.folder / "slot", scene.open(), scene.environ), scene.commit()
     slot.reset(commit)
     tree = slot.reset(commit)
     (tree / "a").rename(tree / "old")
@@ -326,7 +326,7 @@ def test_settings_and_filters_of_the_user_alter_no_byte(scene: Scene) -> None:
         ("filter.shout.required", "true"),
     ):
         scene.git("config", "--global", name, value)
-    tree = CheckoutSlot(scene.folder / "slot", scene.open(), scene.environ).reset(commit)
+    tree = ReusableCheckout(scene.folder / "slot", scene.open(), scene.environ).reset(commit)
     assert (tree / "dos").read_bytes() == b"a\r\nb\n"
     assert (tree / "asset.bin").read_bytes() == b"data\n"
 
@@ -351,7 +351,7 @@ def test_a_closed_slot_leaves_nothing_and_can_be_used_again(checkouts: Checkouts
 def test_submodules_are_empty_directories(scene: Scene) -> None:
     scene.git("update-index", "--add", "--cacheinfo", f"160000,{scene.first},module")
     scene.git("commit", "-q", "-m", "Module")
-    slot = CheckoutSlot(scene.folder / "slot", scene.open(), scene.environ)
+    slot = ReusableCheckout(scene.folder / "slot", scene.open(), scene.environ)
     commit = scene.git("rev-parse", "HEAD")
     tree = slot.reset(commit)
     (tree / "module" / "x").write_text("x")
@@ -362,7 +362,7 @@ def test_submodules_are_empty_directories(scene: Scene) -> None:
 
 def test_sha256_commits_are_checked_out(tmp_path: Path) -> None:
     scene = Scene(tmp_path, "sha256")
-    slot = CheckoutSlot(tmp_path / "slot", scene.open(), scene.environ)
+    slot = ReusableCheckout(tmp_path / "slot", scene.open(), scene.environ)
     (slot.reset(scene.first) / "README.md").write_text("other\n")
     assert (slot.reset(scene.first) / "README.md").read_text() == "hello\n"
 
@@ -370,7 +370,7 @@ def test_sha256_commits_are_checked_out(tmp_path: Path) -> None:
 @pytest.mark.parametrize("paths", [None, ("a",)])
 def test_a_partial_clone_lends_what_it_left_at_its_remote(checkouts: Checkouts, paths: tuple[str, ...] | None) -> None:
     repository = checkouts.scene.open(checkouts.scene.partial_clone())
-    slot = CheckoutSlot(checkouts.scene.folder / "borrower", repository, checkouts.scene.environ)
+    slot = ReusableCheckout(checkouts.scene.folder / "borrower", repository, checkouts.scene.environ)
     found = _picture(slot.reset(checkouts.old, paths))
     assert found == {path: look for path, look in checkouts.fresh.items() if paths is None or path.startswith("a")}
 
@@ -378,7 +378,7 @@ def test_a_partial_clone_lends_what_it_left_at_its_remote(checkouts: Checkouts, 
 def test_a_partial_clone_reports_when_its_remote_is_deleted(checkouts: Checkouts) -> None:
     repository = checkouts.scene.open(checkouts.scene.partial_clone())
     shutil.rmtree(checkouts.scene.origin)
-    slot = CheckoutSlot(checkouts.scene.folder / "borrower", repository, checkouts.scene.environ)
+    slot = ReusableCheckout(checkouts.scene.folder / "borrower", repository, checkouts.scene.environ)
     with pytest.raises(NylError) as caught:
         slot.reset(checkouts.old)
     assert caught.value.diagnostic.code is Code.REMOTE_UNAVAILABLE

@@ -1,6 +1,6 @@
 import pytest
 
-from nyl.git.worktree.checkouts import CheckoutSlot
+from nyl.git.worktree.checkouts import ReusableCheckout
 from nyl.git.worktree.clones import submodule_url
 from nyl.git.worktree.dot_git import Clone, ref_snapshot
 from tests.git.building import Scene
@@ -14,7 +14,7 @@ def test_git_metadata_has_no_credentials_and_costs_no_process(scene: Scene) -> N
     repository = scene.open()
     scene.calls.commands.clear()
     clone = Clone("", repository, commit, "https://user:p@ss@example.com/a.git", ref_snapshot(repository, commit))
-    slot = CheckoutSlot(scene.folder / "slot", repository, scene.environ)
+    slot = ReusableCheckout(scene.folder / "slot", repository, scene.environ)
     for _ in range(3):
         tree = str(slot.reset(commit, None, (clone,)))
         assert scene.git("-C", tree, "describe", "--dirty") == "v1"

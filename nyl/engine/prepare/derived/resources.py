@@ -25,7 +25,7 @@ from nyl.engine.prepare.derived.directories import DirectoryEdges
 from nyl.engine.prepare.derived.edges import entry_for, environments_of, find_owners, named_producers, unlinked_warning
 from nyl.engine.prepare.derived.sources import AnalyzedSources
 from nyl.engine.prepare.spec_hooks import expand_units
-from nyl.engine.prepare.units import requires_directories
+from nyl.engine.prepare.units import has_directory_dependencies
 from nyl.engine.rules.stages import listed_stage, unlisted_stage
 from nyl.project.resources import Environment
 from nyl.project.templating.units import Rendering
@@ -253,7 +253,7 @@ class ResourceEdges:
         if name not in self._renderings:
             environment = self._environments[name]
             rendering = self.project.render_adding(environment, Problems())
-            if requires_directories(rendering, self._sources.driver_of):
+            if has_directory_dependencies(rendering, self._sources.driver_of):
                 rendering = self._directories.add(environment, rendering)
             self._renderings[name] = rendering
         return self._renderings[name]
