@@ -68,12 +68,14 @@ class Repository:
         """Find the repository that contains `start`. Its slow transfers stop when `is_cancelled` returns True.
 
         Raises NYL-PROJECT-MISSING if there is none, or NYL-GIT-UNAVAILABLE if Git is missing, is older than 2.31 or
-        does not trust the repository.
+        still rejects the repository's ownership.
         """
         if not start.is_dir():
             raise _no_repository(start)
         gateway = replace(Gateway.from_environ(environ, calls), is_cancelled=is_cancelled)
-        if root := _root_of_other_user(start):  # Git would reject that repository unless it is marked as safe.
+        # In a container job, the checkout often belongs to another user, and Git would reject it. Running nyl in a
+        # project already trusts its code, so mark this one repository as safe.
+        if root := _root_of_other_user(start):
             gateway = gateway.with_config([("safe.directory", str(root))])
         return cls(_query_layout(start, gateway), gateway, clock, on_wait)
 

@@ -156,7 +156,7 @@ def _drift_fix(drifted: DriftedUnit) -> str:
         approval=drifted.needs_approval,
         reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,
         has_plan=drifted.has_plan,
-        inputs=drifted.document.execution_key,
+        inputs_digest=drifted.document.execution_key,
     )
     repair_step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=options_to_grant))
     verify = Phrase(Sentence(command("verify", environment)), in_workflow="the drift check")

@@ -26,7 +26,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.promotion.evidence import EvidenceLog, PastPromotion, summarized_attestation
 from nyl.engine.promotion.states import SettledVersion, SettledVersions, declared_attestations, scope_label
 from nyl.engine.rules import versions
-from nyl.engine.rules.standing_failures import CommitResult, open_results, standing_failure
+from nyl.engine.rules.standing_failures import CommitResult, results_to_keep, standing_failure
 from nyl.engine.rules.versions import Change, FailedAttestation, Rejection, RolledBack, UnreadableStage, Version
 from nyl.git.deepening import fetch_commit
 from nyl.git.history import precedes
@@ -252,7 +252,7 @@ class Stages:
             results = log.recorded_results(scope, name, stored)
             kept = tuple(
                 SummarizedResult(each.commit, each.attestation.result, each.attestation.at)
-                for each in open_results(commit, results, self.contains)
+                for each in results_to_keep(commit, results, self.contains)
             )
             attestations.append(SummarizedAttestation(scope_label(scope), name, kept))
         tip = next(iter(log.states.observed))

@@ -1,12 +1,8 @@
-"""Keep a run's results on top of the state that it read, and derive the changes that it commits.
+"""Keep a run's results on top of the state that it read.
 
 Suppose that a run executes `db`, whose output `app` reads. The new receipt is not on the state's branches yet, but
-`Ledger.observed_of("db")` already returns it. A ledger is used in this order:
-
-1. `Ledger.overlay` applies the `renames`, so that the run works with the units' new names.
-2. `Ledger.import_result` imports the results of dead runs.
-3. The run adds its own results to `desired` and `results`, and reads units with `desired_of` and `observed_of`.
-4. `written_documents`, `with_renames`, `imported_record` and `consumed_refs` supply the transition commit.
+`Ledger.observed_of("db")` already returns it. The run adds its results to `desired` and `results`, and reads units with
+`desired_of` and `observed_of`. `import_result` adds the results of dead runs in the same way.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -59,8 +55,9 @@ StoredArtifact = Callable[[StateSnapshot, str, str], Data]
 
 
 class Ledger(Struct, dict=True):
-    """A run's results, and *notes* that other modules keep here for the run's later decisions and its report."""
+    """The state that a run read, and what the run has done and found since."""
 
+    # The state, and the run's changes to it.
     snapshot: StateSnapshot  # not modified, except for renames
     stored_artifact: StoredArtifact
     desired: dict[str, DesiredUnit] = {}
@@ -73,28 +70,48 @@ class Ledger(Struct, dict=True):
     """The dead runs that this run imports, and their results that are still to be imported."""
     dropped: set[str] = field(default_factory=set)
     """Units whose records this run deletes. One that must stay held keeps a document in `desired`."""
+
+    # What the run has found, by unit. The ledger only keeps these for the run's later decisions and its report.
     inspected: dict[str, InspectOutcome] = {}
-    """A note: uncertain unit -> what its driver found when this run inspected its resources."""
+    """What the driver of an uncertain unit found when this run inspected its resources."""
     replanned: dict[str, str] = {}
-    """A note: unit -> the digest of the plan that this run made, if it differs from the approved digest."""
+    """The digest of the plan that this run made, if it differs from the approved digest."""
+
+    # Renames.
     renames: Mapping[str, str] = {}
     """Old name -> new name of the units that this run renames. `snapshot` uses the new names."""
     before_renames: StateSnapshot | None = None
     """The state as it is stored, if there are renames."""
+
+    # More findings, by unit.
     look_alikes: Mapping[str, LookAlike] = {}
-    """A note: leaving unit -> the unit that it resembles."""
+    """The unit that a leaving one resembles."""
     rolled_back: frozenset[str] = frozenset()
-    """A note: the units that leave only because the environment runs a commit from before they were added."""
+    """If v2 added `service` and the run rolls back to v1, this has `service`: it leaves, but no commit removed it."""
     stopped: dict[str, LimitExceeded] = {}
-    """A note: unit -> the plan that this run made and was not allowed to apply, and why."""
+    """The plan that this run made and was not allowed to apply, and why."""
     replacements: Mapping[str, tuple[str, ...]] = {}
-    """A note: `{"job": ("service",)}` if a rollback brings back the script `job`, which `service` may have replaced."""
+    """If v2 also removed the script `job`, this is `{"job": ("service",)}`, because `service` may have replaced it."""
+
+    # The inputs of the property `attestations`, by unit.
     dependencies: dict[str, Dependencies] = {}
-    """For `attestations`: the declared dependencies of the units that have been resolved."""
+    """The declared dependencies of the units that have been resolved."""
     rechecked: dict[str, Mapping[str, Attestation]] = {}
-    """For `attestations`: unit -> the results of the tests that this run repeated. Empty if they gave no result."""
+    """The results of the tests that this run repeated. Empty if they gave no result."""
     restored: dict[str, ObservedUnit] = {}
-    """For `attestations`: the results of the released units that `restore` has brought back."""
+    """The results of the released units that `restore` has brought back."""
+
+    def overlay(self, snapshot: StateSnapshot) -> "Ledger":
+        """Return a copy of the ledger that is based on `snapshot`, with the `renames` applied to it."""
+        if not self.renames:
+            return replace(self, snapshot=snapshot)
+        renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
+        new_names = self.renames.values()
+        # If `db` becomes `store`, the state may already have a `store`. Keep that record's attempts and its hold.
+        renamed = with_inherited_attempts(renamed, snapshot, new_names)
+        replaced = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
+        kept_holds = {document.unit.name: document.hold for document in replaced if document.hold}
+        return replace(self, snapshot=renamed, before_renames=snapshot, holds=kept_holds | self.holds)
 
     def moved_from(self, unit: str) -> str | None:
         """Return the stored name of a unit that this run renames."""
@@ -222,7 +239,7 @@ class Ledger(Struct, dict=True):
                 self.finish_removal(unit)
 
     def import_remaining_results(self) -> None:
-        """Import the remaining results of dead runs, whose units have no execution key."""
+        """Import all results of dead runs that are still pending, without comparing execution keys."""
         for unit in self.takeover.pending:
             self.import_result(unit, None)
 
@@ -267,18 +284,6 @@ class Ledger(Struct, dict=True):
             run=from_run,
         )
 
-    def overlay(self, snapshot: StateSnapshot) -> "Ledger":
-        """Return a ledger with the same results on top of another snapshot, whose units get their new names."""
-        if not self.renames:
-            return replace(self, snapshot=snapshot)
-        renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
-        new_names = self.renames.values()
-        # If `db` becomes `store`, the state may already have a `store`. Keep that record's attempts and its hold.
-        renamed = with_inherited_attempts(renamed, snapshot, new_names)
-        overwritten = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
-        kept_holds = {document.unit.name: document.hold for document in overwritten if document.hold}
-        return replace(self, snapshot=renamed, before_renames=snapshot, holds=kept_holds | self.holds)
-
 
 def with_inherited_attempts(after: StateSnapshot, before: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
     """Keep the attempts and failures of the records that a rename replaces. `units` are the new names.
@@ -293,7 +298,7 @@ def with_inherited_attempts(after: StateSnapshot, before: StateSnapshot, units: 
     for unit in desired.keys() & set(units):
         replaced = before.desired.get(unit)
         replaced_result = before.observed.get(unit)
-        desired[unit], inherited = inherit_attempts(desired[unit], observed.get(unit), replaced, replaced_result)
-        if inherited is not None:
-            observed[unit] = inherited
+        desired[unit], result = inherit_attempts(desired[unit], observed.get(unit), replaced, replaced_result)
+        if result is not None:
+            observed[unit] = result
     return replace(after, desired=desired, observed=observed)

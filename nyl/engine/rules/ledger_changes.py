@@ -23,7 +23,7 @@ def written_documents(ledger: Ledger) -> tuple[Mapping[str, DesiredUnit | None],
     snapshot = ledger.snapshot
     deleted = (name for name in ledger.dropped if name in snapshot.desired and name not in ledger.desired)
     desired: dict[str, DesiredUnit | None] = dict.fromkeys(deleted)
-    # A document lists the attempts since the unit's receipt. They are void once the unit has succeeded again.
+    # A document lists the unit's unsuccessful executions (attempts). They are void once it has succeeded again.
     latest = {name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.desired.items()}
     desired |= {name: doc for name, doc in latest.items() if snapshot.desired.get(name) != doc}
 
@@ -65,8 +65,8 @@ def changed_documents(before: Mapping[str, _T], after: Mapping[str, _T | None]) 
 def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> EnvironmentRecord | None:
     """Return the environment's record with the source commit of the last imported reconcile, or None if unchanged.
 
-    Pass `override` if an earlier run, such as the dead one, chose its commit with --source. The new record then says
-    that the imported commit is an override, and not an ordinary deployment.
+    Suppose that a dead run deployed the hotfix `h1` with --source. The record must not present `h1` as an ordinary
+    deployment, so the caller passes an `override`, the mark of --source. It is stored with `h1` as its commit.
     """
     record = ledger.snapshot.environment_record
     commits = reconciled_commits(ledger.takeover.runs)
@@ -87,7 +87,8 @@ def consumed_refs(ledger: Ledger, run: str) -> Consumption:
     """
     snapshot = ledger.snapshot
     latest_observed = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}
-    runs_to_keep_as_evidence = runs_needed(ledger.takeover.runs, latest_observed)
-    evidence_to_delete = frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, latest_observed)
-    runs_to_delete = frozenset(snapshot.runs) - {run}
-    return Consumption(runs=runs_to_delete, retired=runs_to_keep_as_evidence, evidence=evidence_to_delete)
+    return Consumption(
+        runs=frozenset(snapshot.runs) - {run},  # run refs to delete
+        retired=runs_needed(ledger.takeover.runs, latest_observed),  # run refs to copy to evidence refs
+        evidence=frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, latest_observed),  # copies to delete
+    )

@@ -15,6 +15,7 @@ from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import Pause
 
 # These phrases are public so that a job's report can recognize them, and reword one that does not suit its workflows.
+# In messages, "current" and "up-to-date" workflows are those that this version of nyl generates.
 EFFECT_OF_PAUSE = Phrase(
     "Current generated workflows will not deploy it without an approval or a new promotion. `nyl reconcile` still will."
 )
@@ -46,7 +47,7 @@ def pause_warning(environment: str, pause: Pause, fix: str, *, undoes_rollback: 
 
 
 def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
-    """Build the warning of a plan that would start a pause. A terminal then omits `pause_warning` from the result."""
+    """Build the warning of a plan that would start a pause."""
     message = (
         f"This plan rolls {environment.name} back from {pause.removed_commit[:12]}. "
         "Applying its changes pauses the deployments of up-to-date generated workflows, but not `nyl reconcile`."
@@ -71,9 +72,10 @@ def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = No
 
 def _how_to_roll_back(environment: str, pause: Pause, deployed: str | None) -> Phrase:
     """Return " with <command>": a reconcile in JSON, `nyl rollback` for people if possible, and "" in a workflow."""
-    # If only some units were rolled back, or another commit has followed, the paused environment did not run v1 alone.
-    # Neither command would then restore what was deployed.
-    if pause.current_commit != pause.restored_commit:
+    # If the rollback covered only some units, or a hotfix has followed it, `prod` was not entirely at v1 before this
+    # run. No command is offered then, because deploying v1 would not restore that situation.
+    all_units_ran_restored_commit = pause.current_commit == pause.restored_commit
+    if not all_units_ran_restored_commit:
         return Phrase("", in_workflow="")
     restored = pause.restored_commit[:12]
     reconcile = command("reconcile", environment, source=restored, no_destroy=True)
@@ -111,15 +113,18 @@ def source_step(source: EnvironmentSource) -> str:
 
 
 def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
-    """Return how to end a pause. It lists no workflow inputs, because only the stopped job knows the digests."""
+    """Return how to end a pause. For an environment that follows a branch, the step reads:
+
+    In a terminal:   merge a fix or a revert, then run `nyl reconcile -e prod`
+    In a workflow:   merge a fix or a revert; if its job stops, approve it as that job's summary explains
+    """
     step = source_step(environment.source)
     if environment.source.promotion_path:
         return f"{step}, and deploy that promotion"
     approval = Sentence("; if its job stops, ", APPROVE_JOB)
     if is_plan:
         approval = Sentence(approval, "; a required reviewer who approves this deployment also ends the rollback")
-    # During a pause, reports caution that any reconcile in a `Sentence` would undo the rollback. This one follows the
-    # fix or revert and needs no caution, so it is passed as plain text, in which reports do not look for commands.
+    # As plain text, the command gets no warning that it would undo the rollback. After the fix, that would be wrong.
     plain_text = str(command("reconcile", environment.name))
     return Sentence(step, Phrase(f", then run {plain_text}", in_workflow=approval))
 

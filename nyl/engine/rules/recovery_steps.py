@@ -43,7 +43,7 @@ def units_with_rejected_state(conditions: Mapping[str, Condition]) -> tuple[str,
 
 
 def import_step(units: Iterable[str]) -> str:
-    """Return the step that must precede any retry of units with a rejected Terraform state."""
+    """Advise `terraform import` before a retry, because Terraform created resources but could not save its state."""
     names = enumerated(f"`{unit}`" for unit in units)
     return f"import the resources that the error of {names} lists, or a later run creates them again"
 

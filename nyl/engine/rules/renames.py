@@ -17,7 +17,7 @@ from nyl.engine.rules.lifecycle import abandon_command, is_requested_or_started
 from nyl.project.templating.units import move_error
 from nyl.project.units import RenderedUnit, moved_from
 from nyl.state.model.documents import ConditionState, DesiredUnit, LifecycleState, ObservedUnit
-from nyl.state.model.renaming import former_names
+from nyl.state.model.renaming import former_names as names_in_record
 from nyl.state.model.snapshot import RunRef, StateSnapshot
 
 NamesInHistory = Callable[[DesiredUnit], Set[str] | None]
@@ -42,13 +42,14 @@ def find_renames(
     free_names = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
 
     # 1. Match by `movedFrom`.
-    stored_names = _stored_names_of_dead_run_units(state, dead, desired)
+    untranslated_runs = [state.runs[run] for run in dead]
+    stored_names = _stored_names_of_dead_run_units(untranslated_runs, desired)
     moves = list[tuple[str, str]]()
     for name, unit in units.items():
         moves += [(old, name) for old in _declared_old_names(unit, leaving, stored_names.get(name))]
 
-    # 2. Match the rest by former names. If the rename to `store` is reverted, `db` has no `movedFrom`, but the record
-    # of `store` lists `db` as a former name.
+    # 2. Match the rest by a name that both have had. If the rename to `store` is reverted, `db` has no `movedFrom`, but
+    # the record of `store` remembers that it was called `db`.
     unmatched_new = [units[name] for name in sorted(free_names - {new for _, new in moves})]
     unmatched_old = sorted(leaving.keys() - {old for old, _ in moves})
     previous_units = state.environment_record.ownership if state.environment_record else ()
@@ -91,16 +92,17 @@ def _documents_with_dead_runs(
 
 
 def _stored_names_of_dead_run_units(
-    state: StateSnapshot, dead: Iterable[str], desired: Mapping[str, DesiredUnit]
+    runs: Iterable[RunRef], desired: Mapping[str, DesiredUnit]
 ) -> dict[str, str | None]:
     """Map the names that dead runs used to the stored names: `{"store": "db"}` if such a run renamed `db`."""
     name_by_uid = {doc.unit.uid: name for name, doc in desired.items()}
-    return {name: name_by_uid.get(doc.unit.uid) for run in dead for name, doc in state.runs[run].desired.items()}
+    return {name: name_by_uid.get(doc.unit.uid) for run in runs for name, doc in run.desired.items()}
 
 
 def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], stored_name: str | None) -> list[str]:
     """Return the leaving units that a unit's `movedFrom` lists. `stored_name` is `db` if a dead run renamed it."""
-    listed = [old for old in dict.fromkeys(unit.former_names) if old in leaving]
+    names_in_moved_from = dict.fromkeys(unit.former_names)
+    listed = [old for old in names_in_moved_from if old in leaving]
     if listed:
         # A unit that never started has no resources, so it must not make the rename ambiguous. If none of the listed
         # units has started, none has resources to lose, and one of them is enough.
@@ -115,9 +117,11 @@ def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], 
 def _units_sharing_a_name(
     document: DesiredUnit, new: Iterable[RenderedUnit], previous_units: Collection[str], history: NamesInHistory | None
 ) -> list[RenderedUnit]:
-    """Return the new units that share a former name with a leaving one, as after a revert or a skipped rename.
+    """Return the new units that share a name with a leaving one, as after a revert or a skipped rename.
 
-    `document` is the leaving unit. `previous_units` is the ownership set that the state last recorded.
+    A new unit's names are its own and those in its `movedFrom`. The leaving unit's names come from its record, or else
+    from the source history. `document` is the leaving unit.
+    `previous_units` is the ownership set that the state last recorded.
     """
     candidates = [unit for unit in new if _may_be_renamed_to(document, unit, previous_units)]
     if not candidates or document.unit.uid is None:
@@ -126,10 +130,10 @@ def _units_sharing_a_name(
     def candidates_with(names: Iterable[str]) -> list[RenderedUnit]:
         return [unit for unit in candidates if {unit.name, *unit.former_names}.intersection(names)]
 
-    if found := candidates_with(former_names(document)):
+    if found := candidates_with(names_in_record(document)):
         return found
-    # A tombstone normally belongs to a unit that was removed, and not renamed. The exception is a *spared* unit: `db`
-    # is also stored as a tombstone while the environment runs a hotfix that branched off before `db` was added.
+    # A tombstone's unit was removed, so no rename is searched for. But if `db` is a tombstone only because the deployed
+    # hotfix branched off before `db` was added (it is "spared"), no commit has removed it, and one may rename it.
     was_removed = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
     if history is None or was_removed:
         return []
@@ -142,7 +146,8 @@ def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, previous_units
         return False
     if unit.name not in previous_units:
         return True
-    # The environment already had both names, which suggests two units. Match them only if a `movedFrom` says otherwise.
+    # The environment already had both names, which suggests two units. They may still be one if the new unit has any
+    # `movedFrom`, or if the `movedFrom` of the leaving unit lists the new one.
     return bool(unit.former_names) or unit.name in moved_from(document.spec)
 
 

@@ -47,9 +47,12 @@ def continuing_command(snapshot: StateSnapshot) -> CommandLine:
 
 
 def rollback_range(restored: str | None, undone: str) -> str:
-    """Return `GOOD..BAD` for `nyl rollback --revision`, which restores GOOD only while one of the two is deployed.
+    """Return a range for `nyl rollback --revision`. It names the commit to undo, so it cannot undo a later fix.
 
-    A printed command therefore cannot undo a later fix. Without `restored`, the rollback chooses the commit.
+        GOOD..BAD   restores GOOD, if BAD or GOOD is deployed
+        ..BAD       undoes BAD, and lets the rollback choose the commit to restore
+        A..A        deploys A again, if no other commit has replaced it
+
     `restored` is not abbreviated, because a shallow clone can fetch a commit only by its full ID.
     """
     return f"{restored or ''}..{undone[:12]}"
@@ -73,8 +76,7 @@ def with_expiring_promotions(steps: Sequence[CommandLine], sequence: int) -> tup
 def finish_rollback_command(snapshot: StateSnapshot) -> CommandLine | None:
     """Return the command that finishes a started rollback of all units, or None if another version has followed.
 
-    If the rollback to A failed in one unit, `prod` is already recorded at A. The command then has the range `A..A`,
-    which deploys A again only while no other commit has replaced it.
+    If the rollback to A failed in one unit, `prod` is already recorded at A. The command then has the range `A..A`.
     """
     pause = snapshot.pause
     if pause is not None and pause.current_commit == pause.restored_commit:
@@ -95,7 +97,7 @@ def _finish_promoted_rollback_command(snapshot: StateSnapshot) -> CommandLine | 
             continue
         awaits_reconcile = promotion.sequence > (deployed.applied_promotion_sequence or 0)
         if awaits_reconcile:
-            # Leave GOOD to the rollback, because a promotion of values alone does not give the commit to restore.
+            # The range is `..BAD`, because a promotion of values alone does not give the commit to restore.
             return rollback.with_options(revision=rollback_range(None, deployed.source_commit))
         if promotion.source_commit == deployed.source_commit:
             return rollback.with_options(revision=rollback_range(deployed.source_commit, deployed.source_commit))

@@ -31,11 +31,12 @@ from nyl.state.model.documents import (
 
 _REJECTED = (
     TeardownStatus.HAS_DEPENDENTS,  # A unit that stays depends on it.
-    TeardownStatus.HAS_PRODUCERS,  # It keeps its resources, which use other units.
+    TeardownStatus.HAS_PRODUCERS,  # It is to keep its resources, but must stay in the state to protect its producers.
     TeardownStatus.UNREADY,  # Its teardown would be incomplete.
     TeardownStatus.BROKEN,  # It has an error, such as a missing driver.
 )
 _WAITS_FOR_CONSUMERS = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
+"""The statuses of a teardown that waits for those of its consumers, which the decision lists as `others`."""
 
 
 class TeardownOptions(Struct, frozen=True):
@@ -63,7 +64,7 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
 
     Suppose that `app` uses `db`, and that a commit has removed `app`, a script that never succeeded. nyl tears such a
     unit down only on request, so its status is UNREQUESTED. `nyl teardown --unit db` would have to wait for `app`, so
-    the result has `db`. It lacks `app`, which has no request to drop and must stay marked as leaving.
+    this returns `{"db"}`. `app` is left out, because it has no request to drop and must stay marked as leaving.
     """
     unrequested = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
     cannot_start = {name for name, decision in decisions.items() if decision.status in _REJECTED}

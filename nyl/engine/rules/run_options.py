@@ -76,7 +76,7 @@ def _add_limits(reconcile: CommandLine, options: RunOptions, unit: str | None) -
         return reconcile.with_options(unit=unit)
     # After a run with --leaving, `reconcile --allow-teardown` gets --leaving too, so that it deploys nothing else.
     # A plain `reconcile` does not: it is suggested to create or update a unit, which --leaving would prevent.
-    approves_or_allows_teardown = bool(reconcile.digests)
+    approves_or_allows_teardown = bool(reconcile.digests)  # Both kinds of advice list the digests that they accept.
     return reconcile.with_options(
         leaving=options.leaving and approves_or_allows_teardown,
         plan=options.plan and shlex.quote(options.plan),

@@ -3,11 +3,8 @@
 Suppose that `db` is current, and `nyl verify` has found drift. `permit` makes it ready, so that the run repairs the
 drift. If `db` is a script that is unsafe to repeat, it awaits approval instead.
 
-A current unit runs again for one of three reasons, each of which sets a flag on its `Decision`:
-
-    forced     --reapply names it.
-    repaired   A person has changed it with `nyl exec`. The state calls that a `Repair`, but it is unrelated to drift.
-    drifted    It has drifted, and running it is a *drift repair*.
+A current unit also runs again if --reapply names it (`Decision.forced`), or if a person has changed it with `nyl exec`
+(`Decision.repaired`, after the state's `Repair` record). A *drift repair* is a run for drift (`Decision.drifted`).
 
 See docs/guide/approvals.md and docs/operations/drift.md.
 """
@@ -29,7 +26,7 @@ from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.documents import Repair
 
-_CHANGED_WITH_EXEC = Phrase("its receipt predates a repair", "changed with `nyl exec` since its last run")
+_CHANGED_WITH_EXEC = Phrase("its receipt predates a repair", for_people="changed with `nyl exec` since its last run")
 
 
 class RunRules(Struct, frozen=True):
@@ -40,7 +37,7 @@ class RunRules(Struct, frozen=True):
     drift_repair: DriftRepair = DriftRepair.CONVERGE
     """The Environment's `driftRepair`. With `converge`, a reconcile repairs drift automatically."""
     only: frozenset[str] | None = None
-    """The units selected with --unit in a run. A plan sets `planned` instead."""
+    """The units selected with --unit in a run. The drift of other units is only reported."""
     reapplied: frozenset[str] = frozenset()
     """The units that --reapply executes although they are current."""
     reason: str = ""
@@ -54,9 +51,9 @@ class RunRules(Struct, frozen=True):
     retries: bool = False
     """Whether failed and uncertain units run again without `nyl recover`, as in a preview environment."""
     retested: frozenset[str] | None = frozenset()
-    """The units that may repeat an outdated test, or None for all."""
+    """The units that may repeat their test because a dependency has run since the last result, or None for all."""
     planned: frozenset[str] | None = None
-    """The units selected with --unit in a plan."""
+    """The units selected with --unit in a plan. Unlike `only`, it does not affect how drifted units are decided."""
 
     @property
     def selected(self) -> frozenset[str] | None:
@@ -64,7 +61,7 @@ class RunRules(Struct, frozen=True):
         return self.planned if self.only is None else self.only
 
     def may_retest(self, unit: str) -> bool:
-        """Return whether a unit may repeat an outdated test."""
+        """Return whether `retested` includes a unit."""
         return self.retested is None or unit in self.retested
 
 
@@ -98,13 +95,18 @@ class Candidate(Struct, frozen=True):
         """Whether the unit has no work so far, before --reapply, `nyl exec` and drift are considered."""
         return self.decision.status is DecisionStatus.CURRENT
 
+    @property
+    def changed_with_exec(self) -> bool:
+        """Whether `nyl exec` has changed the unit since its last execution."""
+        return self.repair is not None
+
 
 def permit(candidate: Candidate, rules: RunRules) -> Decision:
     """Apply drift repair, --reapply and approval rules to a decision."""
     decision = candidate.decision
     if candidate.current:
         permitted = _permit_current(candidate, rules)
-        rerun_needs_approval = not candidate.safe or candidate.policy is not None or candidate.repair is not None
+        rerun_needs_approval = not candidate.safe or candidate.policy is not None or candidate.changed_with_exec
         reverts_manual_changes = permitted.drifted or permitted.forced  # The driver is asked to do so.
         return replace(permitted, unsafe=rerun_needs_approval, restores=reverts_manual_changes)
     if decision.status is not DecisionStatus.READY:
@@ -129,13 +131,12 @@ def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
 def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
     has_drift = candidate.drift is not None
     # The unit is resolved again after its execution, and --reapply must not then run it a second time.
-    ran_in_this_run = candidate.fresh
-    if candidate.unit in rules.reapplied and not ran_in_this_run:
+    if candidate.unit in rules.reapplied and not candidate.fresh:
         reason = f"forced with --reapply: {rules.reason}" if rules.reason else "forced with --reapply"
         forced = Decision(DecisionStatus.READY, reason, drifted=has_drift, forced=True)
         return _apply_approval(candidate, rules, forced)
     # After `nyl exec`, the receipt may no longer describe the resources.
-    if candidate.repair is not None:
+    if candidate.changed_with_exec:
         after_exec = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=has_drift, repaired=True)
         return _apply_approval(candidate, rules, after_exec)
     if has_drift:
@@ -147,10 +148,9 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     """Check the approval of a unit that has to run, and decide whether its execution also undoes drift."""
     decision = candidate.decision
     has_drift = candidate.drift is not None
-    inputs_are_unchanged = candidate.keyed
-    # If `db` is ready with unchanged inputs, its drift repair has failed. The retry is a drift repair too, and needs
-    # the same approval as the first attempt.
-    retries_drift_repair = has_drift and inputs_are_unchanged
+    # If `db` is ready although its receipt has its key, its drift repair has failed. The retry is a drift repair too,
+    # and needs the same approval as the first attempt.
+    retries_drift_repair = has_drift and candidate.keyed
     if retries_drift_repair:
         decision = replace(decision, drifted=True)
     undoes_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
@@ -161,7 +161,8 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
 
 def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
     """Run a current unit that has drifted, or report the drift if this run does not repair it."""
-    details = "" if candidate.drift == DRIFT.text else f": {candidate.drift}"
+    is_generic_description = candidate.drift == DRIFT.text
+    details = "" if is_generic_description else f": {candidate.drift}"
     reason = Sentence(DRIFT, details)
     rerun = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
     needs_approval = rerun.stop is not None
@@ -179,7 +180,7 @@ def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
 def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
     """Attach the unit's approval and permission to the decision, or make the unit await approval."""
     subject = ApprovalSubject(
-        candidate.key, policy=candidate.policy, replanned=candidate.replanned, repaired=candidate.repair is not None
+        candidate.key, policy=candidate.policy, replanned=candidate.replanned, repaired=candidate.changed_with_exec
     )
     approval = rules.approved.get(candidate.unit)
     decision = replace(decision, limit=candidate.review.limit)
@@ -220,8 +221,8 @@ def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
     """Make a ready unit await approval, and record the options that would let it run."""
     if stop.lifted_by is not None:
         stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
-    # While a first drift repair awaits approval, `drifted` tells consumers that they may still read the receipt. If the
-    # unit is not current, that repair has already failed, and its consumers must wait.
+    # If the unit is not current, its drift repair has already failed, and its consumers must wait. `drifted` is cleared
+    # because consumers may read the receipt of a unit that awaits approval only for drift.
     if not candidate.current:
         decision = replace(decision, drifted=False)
     return _awaiting(decision, stop)
@@ -229,7 +230,8 @@ def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
 
 def _options_for_unit(candidate: Candidate, options: NeededOptions, *, reapply: bool) -> NeededOptions:
     """Complete the options that a message advises for a stopped unit, with --reapply and the digest to approve."""
-    return replace(options, reapply=reapply, has_plan=options.has_plan or candidate.has_plan, inputs=candidate.key)
+    has_plan = options.has_plan or candidate.has_plan
+    return replace(options, reapply=reapply, has_plan=has_plan, inputs_digest=candidate.key)
 
 
 def _awaiting(decision: Decision, stop: Stop) -> Decision:

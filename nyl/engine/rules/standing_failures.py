@@ -1,7 +1,7 @@
 """Decide whether a failed test still applies to a commit, so that it must not be promoted.
 
 If commit B fails a test in staging, `standing_failure` rejects B, and its descendants until one of them passes. Each
-promotion stores the result of `open_results`, so that the next one does not have to read the whole history.
+promotion stores the result of `results_to_keep`, so that the next one does not have to read the whole history.
 """
 
 from collections.abc import Callable, Iterable
@@ -25,7 +25,7 @@ class CommitResult(Struct, frozen=True):
     commit: str
     attestation: Attestation
     age: int
-    """How many commits back in the history of the environment's state it was recorded."""
+    """How many commits back in the history of the environment's state it was recorded. Negative on a run ref."""
 
     @property
     def failed(self) -> bool:
@@ -58,21 +58,17 @@ def standing_failure(
     `contains(x, y)` is whether commit y is in the history of x. If the environment has settled on C, `settled_age` is
     the age of that version, and `stored` is the result in its state. Otherwise both are None.
 
-    A result stays in the state until its unit runs again, so C can keep a pass that tested another commit. That pass
-    clears C in two cases:
-
-    1. The commit that passed is not an ancestor of C. For example, D changes no unit, and passes. Deploying C then runs
-       nothing, so C keeps the pass of D, which tested the same resources.
-    2. The pass is newer than the failure, and `differ` shows that it tested other inputs. For example, B fails, and a
-       rollback to A passes. C reverts B, so deploying it runs nothing, and C keeps the pass of A.
+    A result stays in the state until its unit runs again, so `stored` may be a pass that tested another commit than C.
     """
     newest_by_commit: dict[str, CommitResult] = {}
     for result in results:
         if result.commit == commit:
             return result if result.failed else None
+        # Suppose that D changes no unit, and passes. Deploying C afterwards runs nothing, so C keeps the pass of D.
+        # That pass clears C although D is not its ancestor, because it tested the same resources.
         is_stored_pass = not result.failed and result.attestation == stored
         if is_stored_pass and not contains(commit, result.commit):
-            return None  # case 1
+            return None
         newest_by_commit.setdefault(result.commit, result)
     passes = [result for result in newest_by_commit.values() if not result.failed]
     failures = [result for result in newest_by_commit.values() if result.failed]
@@ -85,12 +81,14 @@ def standing_failure(
 
 
 def _is_cleared_by(stored_pass: CommitResult | None, failure: CommitResult, differ: Differ) -> bool:
-    """Check case 2 of `standing_failure`."""
-    if stored_pass is None or not stored_pass.is_newer_than(failure):
-        return False
-    # Suppose that C still has the bug of B. A test unit without `dependsOn` does not run for C, and keeps the pass of
-    # A anyway. But that unit had the same inputs when it failed and when it passed, so its pass does not count.
-    return differ(stored_pass, failure)
+    """Return whether a stored pass clears a failure, because it is newer and tested other inputs.
+
+    Suppose that B fails, and a rollback to A passes. Deploying C runs no test, so C keeps the pass of A:
+
+    * If C reverts B, the test unit has the inputs of A, which differ from those that failed. The pass clears C.
+    * If the test unit lacks `dependsOn`, it has the same inputs for A, B and C. C may have the bug, and is not cleared.
+    """
+    return stored_pass is not None and stored_pass.is_newer_than(failure) and differ(stored_pass, failure)
 
 
 def _inherits(
@@ -100,7 +98,7 @@ def _inherits(
 
     It follows the failed commit if it descends from it, or if the two have diverged and it settled after the failure.
     """
-    failed_before_settling = settled_age is not None and failure.age >= settled_age
+    failed_before_settling = settled_age is not None and failure.age >= settled_age  # A higher age is earlier.
     if contains(commit, failure.commit):
         later_passes = (each for each in passes if contains(each.commit, failure.commit))
     elif failed_before_settling and not contains(failure.commit, commit):
@@ -111,13 +109,13 @@ def _inherits(
     return not any(contains(commit, each.commit) for each in later_passes)
 
 
-def open_results(commit: str, results: Iterable[CommitResult], contains: Contains) -> list[CommitResult]:
+def results_to_keep(commit: str, results: Iterable[CommitResult], contains: Contains) -> list[CommitResult]:
     """Reduce `results` to those that a descendant of `commit` needs for `standing_failure`, newest first.
 
     Take a history A, B, C, where `commit` is C. If A and C have failed and B has passed, the result is C and B:
 
-    * The failure of A is dropped, because the newest pass, B, descends from it. The failure of C is still "open".
-    * The newest pass is kept while a failure is open, because it can clear the failure of a commit that was rebased.
+    * The failure of A is dropped, because the newest pass, B, descends from it. The failure of C is kept.
+    * The newest pass is kept along with any failure, because it can clear the failure of a commit that was rebased.
 
     The other passes are dropped. The reduced list may therefore show a failure that was cleared, but it hides none.
     """
@@ -132,7 +130,7 @@ def open_results(commit: str, results: Iterable[CommitResult], contains: Contain
     if last_pass is None:
         return failures[:_COMPARED_FAILURES]
     unfixed = (failure for failure in failures if not contains(last_pass.commit, failure.commit))
-    open_failures = list(islice(unfixed, _COMPARED_FAILURES))
-    if not open_failures:
+    kept_failures = list(islice(unfixed, _COMPARED_FAILURES))
+    if not kept_failures:
         return []
-    return sorted([*open_failures, last_pass], key=lambda result: result.age)
+    return sorted([*kept_failures, last_pass], key=lambda result: result.age)

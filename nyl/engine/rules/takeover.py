@@ -3,16 +3,17 @@
 Suppose that a run is killed after it has deployed `db`, and while it executes `app`. Its run ref has a checkpoint for
 `db`, and only a start record for `app`. The next run imports the receipt of `db`, and marks `app` as uncertain.
 
-An *entry* is what one dead run has recorded for one unit. `Takeover.import_result` asks `decide_import` for the outcome
+An *entry* is what one dead run has recorded for one unit. `Takeover.import_result` asks `decide_import` for the `fate`
 of a unit's newest entry, and returns the documents to store:
 
-    Outcome                                                     Documents
-    IMPORTED, REMOVED, or any other that the run recorded       the entry's desired document and checkpoint
-    UNCERTAIN, and the run did not record that itself           the entry's desired document, and a new condition
-    DROPPED: the result does not apply, and had no effects      none, unless the run created the unit
+    Fate        Meaning                                         Documents
+    UNCERTAIN   The unit was interrupted.                       the entry's desired document, and a new condition
+    DROPPED     The result does not apply, and had no effects.  none, unless the run created the unit
+    LATE        The state has marked the unit uncertain since.  none, but `nyl recover --accept` can adopt the result
+    any other   The run recorded a success, failure or removal. the entry's desired document and checkpoint
 
-An entry is *outdated* if the state has a newer change to the unit than the dead run read. It is then not applied. If
-that change made the unit uncertain, the outcome is LATE, and `nyl recover --accept` can still adopt the result.
+An entry is *outdated* if the state has a newer change to the unit than the dead run read. It is then not applied. The
+exception is a --local result that contradicts the remote's. Either may be right, so the unit becomes UNCERTAIN.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -70,7 +71,7 @@ class Takeover(Struct, dict=True):
     incomplete: dict[str, str] = {}
     """Unit -> resources that its teardown may have left behind."""
     confirmed: dict[str, str] = {}
-    """Unit -> how its waiting teardown was confirmed to be complete."""
+    """Unit -> how its teardown was confirmed to be complete, if it had to wait, as for Argo CD."""
     touched: set[str] = field(default_factory=set)
     """Units whose state the import changes."""
     approvals: dict[str, Data] = {}
@@ -88,7 +89,7 @@ class Takeover(Struct, dict=True):
 
     @property
     def importable_without_key(self) -> tuple[str, ...]:
-        """The pending units that can be imported without an execution key."""
+        """The pending units whose import does not depend on their current execution key, as for a teardown."""
         return tuple(unit for unit in self.pending if not self._entries[unit][0].waits_for_key)
 
     def started_kind(self, unit: str) -> tuple[str, str] | None:
@@ -102,33 +103,33 @@ class Takeover(Struct, dict=True):
         entries = self._entries.pop(unit, ())
         if not entries:
             return None
-        # The newest entry alone decides the outcome.
+        # The newest entry alone decides the fate.
         newest, *earlier = entries
         observed = snapshot.observed.get(unit)
         is_outdated = self._is_outdated(newest)
         decision = decide_import(newest, key, observed, is_outdated=is_outdated)
-        outcome = decision.fate
+        fate = decision.fate
         self._note_for_report(newest, decision)
         # If the newest entry has no usable result, an earlier run's late one may still help the operator.
-        if outcome in (ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED):
+        if fate in (ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED):
             self._warn_about_late_results(earlier, key, observed)
-        # An outdated entry is ignored, with one exception: if it is from a --local run and contradicts the result on
-        # the remote, nyl cannot tell which of the two describes the resources, so the unit becomes UNCERTAIN.
-        if is_outdated and outcome is not ImportOutcome.UNCERTAIN:
+        is_local_conflict = is_outdated and fate is ImportOutcome.UNCERTAIN
+        if is_outdated and not is_local_conflict:
             return None
 
-        desired = snapshot.desired.get(unit)
+        stored = snapshot.desired.get(unit)
         up_to_date = [each for each in entries if not self._is_outdated(each)]
-        entry = _entry_to_import(up_to_date or entries, desired, observed)
+        # Earlier entries may supply the spec. Only in a --local conflict can all entries be outdated.
+        entry = _entry_to_import(up_to_date or entries, stored, observed)
         documents: ImportedDocuments | None
-        if is_outdated:
-            documents = self._documents_for_local_conflict(entry, decision, desired, observed)
+        if is_local_conflict:
+            documents = self._documents_for_local_conflict(entry, decision, stored, observed)
         else:
-            documents = self._imported_documents(entry, decision, desired, observed)
+            documents = self._imported_documents(entry, decision, stored, observed)
         if documents is None:
             return None
         self.touched.add(unit)
-        if entry.approval is not None and outcome is not ImportOutcome.DROPPED:
+        if entry.approval is not None and fate is not ImportOutcome.DROPPED:
             self.approvals[unit] = entry.approval
         return documents
 
@@ -137,13 +138,13 @@ class Takeover(Struct, dict=True):
 
     def _note_for_report(self, entry: DeadRunEntry, decision: ImportDecision) -> None:
         unit = entry.unit
-        outcome = decision.fate
+        fate = decision.fate
         was_interrupted = unit in self._unfinished and not self._is_outdated(entry)
-        if outcome is ImportOutcome.UNCERTAIN or was_interrupted:
+        if fate is ImportOutcome.UNCERTAIN or was_interrupted:
             self.recovered.add(unit)
-        if outcome is ImportOutcome.IMPORTED:
+        if fate is ImportOutcome.IMPORTED:
             self.imported.add(unit)
-        if outcome is ImportOutcome.REMOVED:
+        if fate is ImportOutcome.REMOVED:
             self.removed.add(unit)
             if entry.checkpoint is not None and entry.checkpoint.incomplete:
                 self.incomplete[unit] = entry.checkpoint.incomplete
@@ -151,7 +152,7 @@ class Takeover(Struct, dict=True):
                 self.confirmed[unit] = entry.checkpoint.confirmed
         if decision.superseded:  # The unit's inputs have changed since the dead run.
             self.warnings.append(superseded_warning(self.environment, entry, decision))
-        if outcome is ImportOutcome.LATE:
+        if fate is ImportOutcome.LATE:
             self.warnings.append(late_warning(self.environment, entry))
 
     def _warn_about_late_results(
@@ -163,25 +164,25 @@ class Takeover(Struct, dict=True):
                 self.warnings.append(late_warning(self.environment, entry))
 
     def _imported_documents(
-        self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, observed: ObservedUnit | None
+        self, entry: DeadRunEntry, decision: ImportDecision, stored: DesiredUnit | None, observed: ObservedUnit | None
     ) -> ImportedDocuments | None:
-        document = _with_stored_hold(entry.document, desired)
+        document = _with_stored_hold(entry.document, stored)
         if decision.fate is ImportOutcome.DROPPED:
             # If the dead run created the unit, import its document anyway, so that the unit keeps its uid.
-            is_new = desired is None or desired.unit.uid is None
+            is_new = stored is None or stored.unit.uid is None
             return ImportedDocuments(document) if is_new and document is not None else None
         if decision.needs_uncertain_condition:
             if document is not None:
-                document = _with_attempts_since_stored_receipt(document, desired, observed)
+                document = _with_attempts_since_stored_receipt(document, stored, observed)
             return ImportedDocuments(document, self._uncertain_checkpoint(entry, decision.reason, observed))
         return ImportedDocuments(document, entry.checkpoint)
 
     def _documents_for_local_conflict(
-        self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, observed: ObservedUnit | None
+        self, entry: DeadRunEntry, decision: ImportDecision, stored: DesiredUnit | None, observed: ObservedUnit | None
     ) -> ImportedDocuments:
         """Make a unit uncertain because a --local result contradicts the remote's. Prefer the remote's documents."""
-        remote_has_unit = desired is not None and desired.unit.uid
-        document = desired if remote_has_unit else _with_stored_hold(entry.document, desired)
+        remote_has_unit = stored is not None and stored.unit.uid
+        document = stored if remote_has_unit else _with_stored_hold(entry.document, stored)
         unfinished = replace(entry, document=document, checkpoint=None, key=document.execution_key if document else "")
         return ImportedDocuments(document, self._uncertain_checkpoint(unfinished, decision.reason, observed))
 
@@ -202,9 +203,10 @@ class Takeover(Struct, dict=True):
         )
         # Keep the stored receipt and claims, because the resources that they describe may still exist.
         receipt = observed.receipt if observed else None
-        teardown = entry.wait or (observed.teardown if observed else None)
+        teardown_progress = entry.wait or (observed.teardown if observed else None)
         claims = observed.claims if observed else {}
-        return Checkpoint(ObservedUnit(identity, receipt, condition, teardown, repair_of(observed), claims=claims))
+        exec_change = repair_of(observed)  # the record of a `nyl exec` since the receipt
+        return Checkpoint(ObservedUnit(identity, receipt, condition, teardown_progress, exec_change, claims=claims))
 
 
 def take_over(
@@ -224,7 +226,7 @@ def _unfinished_units(runs: Mapping[str, RunRef]) -> frozenset[str]:
 
 
 def _entry_to_import(
-    entries: Sequence[DeadRunEntry], desired: DesiredUnit | None, observed: ObservedUnit | None
+    entries: Sequence[DeadRunEntry], stored: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DeadRunEntry:
     """Return the newest entry, with the unit's previous document if that execution failed before its first effect.
 
@@ -234,29 +236,31 @@ def _entry_to_import(
     newest, *earlier = entries
     if newest.document is None or newest.failure_before_effects is None or newest.work is Work.TEARDOWN:
         return newest
-    if earlier:  # Use the documents as the earlier runs left them. Those runs may have failed to start too.
-        previous = _entry_to_import(earlier, desired, observed)
-        desired = previous.document
-        observed = previous.checkpoint.observed if previous.checkpoint else observed
-    return replace(newest, document=without_start(newest.document, desired, observed))
+    document_before, result_before = stored, observed
+    if earlier:  # Those runs may have failed to start too.
+        previous = _entry_to_import(earlier, stored, observed)
+        document_before = previous.document
+        result_before = previous.checkpoint.observed if previous.checkpoint else observed
+    as_if_never_started = without_start(newest.document, document_before, result_before)
+    return replace(newest, document=as_if_never_started)
 
 
 def _with_attempts_since_stored_receipt(
-    document: DesiredUnit, desired: DesiredUnit | None, observed: ObservedUnit | None
+    document: DesiredUnit, stored: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DesiredUnit:
-    """Return a start record whose `attempts`, the executions since a receipt, count from the receipt in the state.
+    """Return `document` with its `attempts`, the executions since a receipt, counted from the receipt in the state.
 
-    Suppose that dead run A deployed the unit, and dead run B was interrupted in its next execution. B's start record
-    counts from A's receipt. But the uncertain unit keeps the older receipt in the state, so the record is rebuilt.
+    Suppose that the state has the receipt of v1. Dead run A deployed v2, and dead run B was interrupted at v3. B's
+    document counts from v2. The uncertain unit keeps the receipt of v1, so that count would be ignored as void.
     """
-    return with_attempts(document, desired, observed) if has_void_attempts(document, observed) else document
+    return with_attempts(document, stored, observed) if has_void_attempts(document, observed) else document
 
 
-def _with_stored_hold(document: DesiredUnit | None, desired: DesiredUnit | None) -> DesiredUnit | None:
+def _with_stored_hold(document: DesiredUnit | None, stored: DesiredUnit | None) -> DesiredUnit | None:
     """Keep a held unit as frozen as the state has it: a dead run must not change its hold or its deletion."""
-    if document is None or desired is None or desired.lifecycle is not LifecycleState.HELD:
+    if document is None or stored is None or stored.lifecycle is not LifecycleState.HELD:
         return document
-    return replace(document, lifecycle=LifecycleState.HELD, hold=desired.hold, deletion=desired.deletion)
+    return replace(document, lifecycle=LifecycleState.HELD, hold=stored.hold, deletion=stored.deletion)
 
 
 def _identity(entry: DeadRunEntry, observed: ObservedUnit | None) -> UnitIdentity | None:

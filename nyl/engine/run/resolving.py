@@ -1,8 +1,8 @@
 """Resolve an environment: compare each unit with the recorded state, and decide whether it runs or leaves.
 
 Suppose that a commit edits `db`, whose output `app` reads, and removes `cache`. `resolve_environment` finds that `db`
-is ready, `app` is blocked and `cache` is leaving. The `Resolver` that it returns decides on the declared units, and
-`lifecycle` on the leaving ones. Both write to the ledger.
+is ready, `app` is blocked and `cache` is leaving. The `Resolver` that it returns has the decisions on `db` and
+`app`. The caller's `lifecycle`, which runs teardowns, learns about `cache`. Both write to the ledger.
 
 Some execution keys include a *fingerprint*: the result of a unit's `fingerprint` command, or of rendering its
 manifests. `slots` are the checkouts in which such commands run.
@@ -29,6 +29,7 @@ from nyl.engine.resolution.forks import Forks
 from nyl.engine.resolution.former_units import recall_former_units
 from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.resolution.producers import UpstreamOutcome
+from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.resolution.resolver import Resolver, SourceFacts
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
@@ -71,49 +72,36 @@ def resolve_environment(
     rename_history = RenameHistory(workspace, prepared.name, prepared.source)
     store = states.store(prepared.environment)
     ledger = load_ledger(store, snapshot, units, workspace.clock.now(), rename_history)
-    # A rollback is older than the deployed commit, and a hotfix (a commit deployed with --source) may have diverged
-    # from it. `forks` compares the source commit with the recorded ones to detect both cases.
+    # `forks` tells whether the source commit is older than a deployed one (a rollback), or has diverged (a hotfix).
     forks = Forks(workspace, prepared, store, ledger)
     foreign_producers = ForeignProducers(states, workspace.worktree.declared, preceding or {}, prepared.source)
-    # A rollback or hotfix may still declare units that have since been released or moved. They must not run as new.
+    # A rollback or hotfix may still declare a unit that nyl has since forgotten, or moved to another environment.
+    # Recall its record, so that it does not run as a new unit.
     former_units = recall_former_units(prepared, ledger, store, forks, foreign_producers, rules.reapplied)
 
     # 2. Check the leaving units, and mark them for deletion in the ledger.
     _check_and_mark_leaving(workspace, prepared, lifecycle, ledger, forks, rename_history)
 
     # 3. Resolve the declared units. Creating the resolver does that.
-    evaluator = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
+    own = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
-        evaluator.inputs.evaluate_ahead(units.values(), invocation.slot_count)  # Run the fingerprints concurrently.
-    # These facts can keep a declared unit from running, as when a newer commit has already deployed it.
-    source = SourceFacts(
-        commit=prepared.source.commit,
-        is_older=forks.is_older,
-        is_diverged=forks.is_diverged,
-        exclusions=_excluded_units(prepared),
-        former_units=former_units,
-        would_store_document=partial(would_store_document, prepared, ledger),
-    )
+        own.inputs.evaluate_ahead(units.values(), invocation.slot_count)  # Run the fingerprints concurrently.
     resolver = Resolver(
         units=units,
         order=prepared.order,
-        inputs=evaluator.inputs,  # returns a unit's files and fingerprint
-        complete=evaluator.complete,  # lets the driver complete a spec, for example by rendering a chart
-        promotions=evaluator.promotions,
+        inputs=own.inputs,  # returns a unit's files and fingerprint
+        complete=own.complete,  # lets the driver complete a spec, for example by rendering a chart
+        promotions=own.promotions,
         foreign=foreign_producers,
         ledger=ledger,
         # In a preview, failed and uncertain units run again without `nyl recover`.
         rules=replace(rules, retries=prepared.environment.is_preview),
-        source=source,
+        source=_source_facts(prepared, ledger, forks, former_units),
         rotated=rotations.redeployed_keys if rotations else None,  # returns the changed secrets that make a unit run
     )
 
-    # 4. Tell the lifecycle how to check later whether a teardown must wait. It waits if a declared unit depends on the
-    # leaving one, if a unit's files name its directory or resources, or if Terragrunt excludes it.
-    producers = partial(_declared_producers, prepared, resolver, is_dry_run=lifecycle.is_dry_run)
-    lifecycle.use_declarations(producers, partial(declared_readers, workspace, prepared))
-    commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
-    lifecycle.obey_exclusions(workspace, prepared.environment, commits)
+    # 4. Give the lifecycle the checks that can make a teardown wait.
+    _add_teardown_checks(lifecycle, workspace, prepared, resolver, ledger)
     return resolver
 
 
@@ -146,6 +134,33 @@ def _check_and_mark_leaving(
     lifecycle.mark_leaving(ledger)
 
 
+def _source_facts(
+    prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, former_units: Mapping[str, Resolution]
+) -> SourceFacts:
+    """Collect what can keep a declared unit from running at this commit, as when a newer one has deployed it."""
+    return SourceFacts(
+        commit=prepared.source.commit,
+        is_older=forks.is_older,
+        is_diverged=forks.is_diverged,
+        exclusions=_excluded_units(prepared),
+        former_units=former_units,
+        # Returns whether this commit changes the desired document of a unit that does not need to run.
+        would_store_document=partial(would_store_document, prepared, ledger),
+    )
+
+
+def _add_teardown_checks(
+    lifecycle: LifecycleWork, workspace: Workspace, prepared: PreparedEnvironment, resolver: Resolver, ledger: Ledger
+) -> None:
+    # The teardown of `cache` waits if it is a producer of a declared unit, or if such a unit's files name it.
+    find_producers = partial(_declared_producers, prepared, resolver, is_dry_run=lifecycle.is_dry_run)
+    find_readers = partial(declared_readers, workspace, prepared)
+    lifecycle.use_declarations(find_producers, find_readers)
+    # It also waits if Terragrunt excludes it.
+    commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
+    lifecycle.obey_exclusions(workspace, prepared.environment, commits)
+
+
 def _commits_with_teardown_exclusions(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
     """Return the commits whose Terragrunt exclusions stop a teardown."""
     # A rollback's commit lacks the newer units that it removes, so read their exclusions from the checked-out commit.
@@ -162,7 +177,7 @@ def _excluded_units(prepared: PreparedEnvironment) -> dict[str, str]:
             continue
         settings[name] = inputs.exclusion.setting
         if inputs.exclusion.includes_dependencies:
-            # `required` omits the producers that nyl has only inferred. `foreign` ones are in other environments.
+            # The exclusion extends to the dependencies that the unit declares in this environment.
             for producer in prepared.units[name].required - prepared.units[name].foreign:
                 settings.setdefault(producer.unit, inputs.exclusion.setting)
     return settings

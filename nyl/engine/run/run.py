@@ -50,7 +50,7 @@ class RunConclusion(Protocol):
 
     @property
     def consumption(self) -> Consumption:
-        """The refs of dead runs to delete."""
+        """The refs of the imported dead runs, which this run deletes ("consumes")."""
 
     @property
     def unit_kinds(self) -> Mapping[str, Kind]:
@@ -149,7 +149,7 @@ class Run(ABC):
         section = finished.conclusion.section(finished.landed, diagnostics)
         return replace(section, units=tuple(_with_tool_results(row, executor) for row in section.units))
 
-    def _report_if_unchanged(self, executor: UnitExecutor) -> EnvironmentReport | None:
+    def report_if_unchanged(self, executor: UnitExecutor) -> EnvironmentReport | None:
         """Return the section of a resolved run that has no unit to start and nothing to write, or else None.
 
         A subclass can call this instead of `report`, to avoid taking the lease.
@@ -279,15 +279,15 @@ def _preview_continuation(workspace: Workspace, name: str) -> CommandLine | None
 
 
 def _release_lease(
-    session: Session, run: RunDescription, clock: Clock, consumes: Consumption, kinds: Mapping[str, Kind]
+    session: Session, run: RunDescription, clock: Clock, imported_refs: Consumption, kinds: Mapping[str, Kind]
 ) -> Released:
     """Release the lease, first recording any holds that arrived during the transition.
 
     `nyl hold` cannot take the lease while this run has it, so it pushes the hold to a ref of this run instead.
 
-    `consumes` lists dead runs' refs to delete even if the run wrote nothing. `kinds` are the declared units' kinds.
+    `imported_refs` of dead runs are deleted even if the run wrote nothing. `kinds` are the declared units' kinds.
     """
-    release = session.release(consumes)
+    release = session.release(imported_refs)
     # Releasing the lease deletes this run's refs, and a new hold would be lost with them. If such a hold has arrived,
     # `session.release` keeps the lease and returns the hold. Record it, and try again.
     while not release.ended:

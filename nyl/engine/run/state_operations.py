@@ -49,7 +49,7 @@ class Actor(Struct, frozen=True):
 
 
 class DraftTransition(Transition, frozen=True):
-    """A transition whose headline and trailers `with_commit_message` has yet to add."""
+    """A `Transition` with defaults for its headline and trailers, which `with_commit_message` adds later."""
 
     headline: str = ""
     summary: Mapping[str, object] = {}
@@ -118,9 +118,9 @@ def _without_outdated_settled_mark(snapshot: StateSnapshot, change: StateChange)
     record = transition.environment or snapshot.environment_record
     if not transition.observed or record is None:
         return change
-    is_marked = record.settled is not None
-    counts_as_settled = snapshot.settled is not None
-    if counts_as_settled or not is_marked:
+    has_mark = record.settled is not None
+    was_settled_before_change = snapshot.settled is not None  # False if a condition outdates the mark.
+    if was_settled_before_change or not has_mark:
         return change
     return replace(change, transition=replace(transition, environment=replace(record, settled=None)))
 

@@ -122,12 +122,15 @@ def _strip_top_directory(name: str) -> str:
 
 
 def packed(content: ChartContent) -> bytes:
-    """Pack a chart as a `.tar`. It is uncompressed because compression is not reproducible."""
+    """Pack a chart as a reproducible `.tar`, sorted and uncompressed, so that the same files have the same digest."""
     return _tar(sorted(content.files.items()))
 
 
 def packed_subchart(content: ChartContent) -> bytes:
-    """Pack a chart as a `.tgz`, keeping the order of its files, which determines the order of its CRDs."""
+    """Pack a rewritten subchart to replace its `.tgz` in the parent's `charts/`, for a temporary render.
+
+    The files keep the order of the original archive, because Helm renders the CRDs in that order.
+    """
     return zlib.compress(_tar(content.files.items()), level=0, wbits=_GZIP_FORMAT)
 
 

@@ -82,8 +82,9 @@ def pinned_commit(git: GitFiles, reference: ChartReference, title: str) -> str:
 
 
 def _candidate_paths(reference: ChartReference, project: ExpansionProject) -> list[str]:
-    if reference.origin is ChartOrigin.LOCAL:
+    if reference.origin is ChartOrigin.LOCAL:  # `base` is a path, such as ./charts/web.
         return [local_path(reference.base, project.folder)]
+    # `base` is a name to search for: a chart's, such as web, or that of a component kind, such as example.com/v1/Web.
     is_component = reference.origin is ChartOrigin.COMPONENT
     searched = project.components_search_paths if is_component else project.helm_chart_search_paths
     return [local_path(f"{path}/{reference.base}", project.folder) for path in searched]
