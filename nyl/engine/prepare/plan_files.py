@@ -18,7 +18,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import CommandLine, Sentence
-from nyl.engine.rules.permissions import Consent
+from nyl.engine.rules.permissions import SeenPlan
 from nyl.engine.rules.reviewed_plan import ReviewedPlan, ReviewedUnit, ShownUnit
 
 _Decoded = TypeVar("_Decoded")
@@ -67,7 +67,7 @@ class _ShownDocument(Struct, frozen=True):
 class ShownPlans(Struct, frozen=True):
     """The contents of the `--shown` files."""
 
-    consents: Mapping[str, Mapping[str, list[Consent]]]
+    consents: Mapping[str, Mapping[str, list[SeenPlan]]]
     """The changes that a person saw, by environment and unit."""
     unattended: frozenset[str]
     """The environments whose plan for this run no person saw. The GitHub Action notes this in its `--shown` file."""
@@ -113,7 +113,7 @@ def read_report_file(file: Path) -> tuple[bytes, str]:
 def read_shown_files(files: Iterable[Path]) -> ShownPlans:
     """Combine the changes that several `--shown` files list. Raises NYL-USAGE."""
     unattended = set[str]()
-    shown: dict[str, dict[str, list[Consent]]] = {}
+    shown: dict[str, dict[str, list[SeenPlan]]] = {}
     for file in files:
         document, _ = _decode(file, _ShownDocument, "pass the output of `nyl plan --preview -o json` to --shown")
         for environment, section in document.environments.items():

@@ -57,7 +57,6 @@ StoredArtifact = Callable[[StateSnapshot, str, str], Data]
 class Ledger(Struct, dict=True):
     """The state that a run read, and what the run has done and found since."""
 
-    # The state, and the run's changes to it.
     snapshot: StateSnapshot  # not modified, except for renames
     stored_artifact: StoredArtifact
     desired: dict[str, DesiredUnit] = {}
@@ -71,19 +70,15 @@ class Ledger(Struct, dict=True):
     dropped: set[str] = field(default_factory=set)
     """Units whose records this run deletes. One that must stay held keeps a document in `desired`."""
 
-    # What the run has found, by unit. The ledger only keeps these for the run's later decisions and its report.
+    # What the run has found out about units, for its later decisions and its report.
     inspected: dict[str, InspectOutcome] = {}
     """What the driver of an uncertain unit found when this run inspected its resources."""
     replanned: dict[str, str] = {}
     """The digest of the plan that this run made, if it differs from the approved digest."""
-
-    # Renames.
     renames: Mapping[str, str] = {}
     """Old name -> new name of the units that this run renames. `snapshot` uses the new names."""
     before_renames: StateSnapshot | None = None
     """The state as it is stored, if there are renames."""
-
-    # More findings, by unit.
     look_alikes: Mapping[str, LookAlike] = {}
     """The unit that a leaving one resembles."""
     rolled_back: frozenset[str] = frozenset()

@@ -57,10 +57,7 @@ def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
 
 
 def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = None) -> Diagnostic:
-    """Build the warning of a run that ends a pause and deploys changes. Its fix says how to roll back again.
-
-    To offer `nyl rollback`, pass the commit that the run has deployed as `deployed`.
-    """
+    """Warn that a run ends a pause. Its fix offers `nyl rollback` if given the `deployed` commit."""
     return Diagnostic(
         Code.ENVIRONMENT_RESUMED,
         f"{_describe_rollback(environment, pause)} This run ends the rollback, and automatic deployments resume.",

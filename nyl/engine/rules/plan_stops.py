@@ -4,8 +4,8 @@ Suppose that a person reviews a plan that resizes `db`, and passes it to `nyl re
 again before it applies anything. If that fresh plan also deletes a disk, `check_change` returns a `Stop`, which says
 why the unit waits and which options continue it.
 
-The unit's `Permission` has its approval and its limits. One limit is the *ceiling*, whose `digest`, `key`, `resources`
-and `values` are the change digest, execution key, actions and attribute values of the reviewed plan.
+The unit's `Permission` has its approval and its limits. One limit is the *ceiling*: the reviewed plan. Another comes
+from `--shown pr.json`, with which a run destroys only what a person has seen in that plan file.
 
 A script is *varying* if its `plan` step prints different text each time. No digest of that text could match again, so
 its change digest is its execution key.
@@ -38,11 +38,7 @@ if TYPE_CHECKING:  # runs without policies do not import them
 
 
 NOT_REVIEWED = "not covered by the reviewed plan"
-
-
 UNSEEN_TEARDOWN = "no one has seen its teardown"
-
-
 _APPROVAL_OF_PLAN = NeededOptions(approval=True, has_plan=True)
 
 
@@ -68,19 +64,18 @@ def check_change(planned: Planned, permission: Permission, policies: "Sequence[P
 def _stops_in_order(planned: Planned, permission: Permission) -> Iterator[Stop]:
     """Yield the stops that apply, starting with the one that no approval lifts."""
     ceiling = permission.ceiling
-    required_digest = _required_digest(planned, permission)
-    is_approved_by_digest = required_digest == planned.digest
+    approved_digest = _approved_digest(planned, permission)
+    is_approved_by_digest = approved_digest == planned.digest
     # If the branch has a newer commit, that commit may still need the resources. Destroying is left to its run.
-    newer_commit_message = ceiling.newer_commit_message
-    if newer_commit_message and (destroyed := _destroyed_resources(planned)):
-        yield Stop(Cause.NEWER_COMMIT, f"it would {destroyed}, so {newer_commit_message}")
+    if ceiling.newer_commit_message and (destroyed := _destroyed_resources(planned)):
+        yield Stop(Cause.NEWER_COMMIT, f"it would {destroyed}, so {ceiling.newer_commit_message}")
     # An approval with this plan's digest lets it exceed the ceiling.
     if not is_approved_by_digest and (excess := describe_excess(planned, ceiling)):
         yield _unreviewed_stop(Cause.OUTSIDE_PLAN, excess, planned, ceiling)
     if permission.destruction_needs_showing and (unseen := _describe_unseen(planned, permission)):
         yield _unreviewed_stop(Cause.UNSEEN, unseen, planned, ceiling)
     # Without an approved digest, the guards against data loss apply. With one, the plan must have that digest.
-    if required_digest is None:
+    if approved_digest is None:
         yield from _losses_without_digest(planned, permission)
     elif not is_approved_by_digest:
         yield plan_differs(planned.digest)
@@ -88,16 +83,16 @@ def _stops_in_order(planned: Planned, permission: Permission) -> Iterator[Stop]:
         yield Stop(Cause.DESTRUCTIVE, why, _APPROVAL_OF_PLAN)
 
 
-def _required_digest(planned: Planned, permission: Permission) -> str | None:
-    """Return the digest that the plan must have, as from `--approve db=DIGEST`, or None if any digest will do."""
+def _approved_digest(planned: Planned, permission: Permission) -> str | None:
+    """Return the approved digest, as from `--approve db=DIGEST`, or None if the plan is not approved by digest."""
     if _is_varying_script_covered_by_review(planned, permission):
         return planned.digest  # The review counts as an approval of this plan.
     approval = permission.approval
     if approval is None:
         return None
-    # If CI copied the digest from a plan that no person saw, a mismatch counts as an approval without a digest.
-    no_person_saw_plan = permission.ceiling.ignores_copied_digest
-    if no_person_saw_plan and not approval.by_person and approval.digest != planned.digest:
+    # If CI copied the digest from a plan that no person saw, a mismatch is no reason to stop, because no one relied on
+    # that plan's values. The digest is disregarded, so the ceiling and the guards against data loss still apply.
+    if permission.ceiling.ignores_copied_digest and not approval.by_person and approval.digest != planned.digest:
         return None
     return approval.digest
 
@@ -107,15 +102,15 @@ def _is_varying_script_covered_by_review(planned: Planned, permission: Permissio
     # A person who entered a digest has approved one particular text, which a varying plan cannot confirm.
     if approval is not None and approval.by_person and approval.digest is not None:
         return False
-    review_of_inputs_suffices = permission.ceiling.accepts_key
-    return review_of_inputs_suffices and planned.digest == permission.ceiling.key
+    # `accepts_key` is set for a script that may be varying. The review then covers it while its key is unchanged.
+    return permission.ceiling.accepts_key and planned.digest == permission.ceiling.key
 
 
 def _unreviewed_stop(cause: Cause, why: str, planned: Planned, ceiling: Ceiling) -> Stop:
     is_varying_script = planned.digest == ceiling.key
     if cause is Cause.OUTSIDE_PLAN and is_varying_script:
         why = "the `plan` step prints different text each time, so approve the digest of the unit's inputs"
-    elif ceiling.digest not in (None, planned.digest, planned.former_digest):
+    elif ceiling.digest not in (None, planned.digest, planned.former_digest):  # as an older nyl printed it
         reviewed_hex = str(ceiling.digest).partition(":")[2]
         why += f"; the reviewed digest began with {reviewed_hex[:12]}"
     text = with_new_digest(f"{NOT_REVIEWED}: {why}", planned.digest)
@@ -123,16 +118,16 @@ def _unreviewed_stop(cause: Cause, why: str, planned: Planned, ceiling: Ceiling)
 
 
 def _describe_unseen(planned: Planned, permission: Permission) -> str:
-    """Describe the teardown, destructions or one-time operations that no plan from --shown has, or return ""."""
+    """Describe the teardown, destructions or invoked actions that no plan from --shown has, or return ""."""
     shown = permission.shown
-    if any(consent.digest == planned.digest for consent in shown):
+    if any(seen.digest == planned.digest for seen in shown):
         return ""
-    if permission.is_teardown and not any(consent.teardown for consent in shown):
+    if permission.is_teardown and not any(seen.teardown for seen in shown):
         return UNSEEN_TEARDOWN
     if planned.resources is None:
         unseen = enumerated(planned.destructions or ())
     else:
-        shown_changes = (change for consent in shown for change in consent.resources)
+        shown_changes = (change for seen in shown for change in seen.resources)
         unseen = describe_extra_changes(destructions_and_invocations(planned.resources), shown_changes)
     return f"no one has seen that it would {unseen}" if unseen else ""
 
@@ -149,8 +144,7 @@ def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator
         why = f"it would {lost}, and Terraform's state may have changed since this clone's last pull (--local)"
         yield Stop(Cause.OUTDATED_CLONE, why, _APPROVAL_OF_PLAN)
     if permission.destruction_needs_digest:
-        # --no-destroy, `nyl rollback` and `confirm` in nyl.toml all set this limit. Mention the option only if the user
-        # passed it. The other two are recognized by also guarding all Kubernetes volumes.
+        # `nyl rollback` and `confirm` in nyl.toml set this limit without --no-destroy. Only they guard all volumes.
         is_rollback_or_confirm = permission.volumes is VolumeGuard.ALL
         why = "which can lose data" if is_rollback_or_confirm else "and the run has --no-destroy"
         yield Stop(permission.loss_cause, f"it would {lost}, {why}", _APPROVAL_OF_PLAN)
@@ -201,7 +195,7 @@ def _with_waiver(stop: Stop | None, policies: "Sequence[PolicyResult]") -> Stop 
 def _may_vary(planned: Planned, permission: Permission) -> bool:
     """Return whether a value that differs in every run, such as a timestamp, could explain why the plan stopped."""
     ceiling = permission.ceiling
-    differs_from_approval = _required_digest(planned, permission) not in (None, planned.digest)
+    differs_from_approval = _approved_digest(planned, permission) not in (None, planned.digest)
     if differs_from_approval or differing_pointers_by_address(planned, ceiling, ceiling.values):
         return True
     # A script's text and a deleted object's values cannot be compared as attributes, but the digest covers them. If the
@@ -216,7 +210,7 @@ def _actions(changes: Iterable[ResourceChange] | None) -> set[tuple[str, Resourc
 
 @dataclass(frozen=True)
 class LimitExceeded(AwaitingApproval):
-    """A `Stop` from `check_change` in the form of an execution's outcome, together with the stopped plan."""
+    """A `Stop` from `check_change` and the stopped plan, as an outcome: the type that an execution must return."""
 
     reason: str
     planned: Planned | None = None

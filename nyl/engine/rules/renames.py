@@ -82,8 +82,7 @@ def _documents_with_dead_runs(
 ) -> tuple[dict[str, DesiredUnit], dict[str, ObservedUnit | None]]:
     desired = dict(state.desired)
     observed = dict[str, ObservedUnit | None](state.observed)
-    # `breaks` lists the broken leases. They affect only the message on how a run ended, which is not needed here.
-    for name, entries_newest_first in inherited_entries(dead, breaks=()).items():
+    for name, entries_newest_first in inherited_entries(dead, breaks=()).items():  # `breaks` affects only messages.
         newest = entries_newest_first[0]
         if newest.document is not None:
             desired[name] = newest.document

@@ -5,7 +5,6 @@ drift. If `db` is a script that is unsafe to repeat, it awaits approval instead.
 
 A current unit also runs again if --reapply names it (`Decision.forced`), or if a person has changed it with `nyl exec`
 (`Decision.repaired`, after the state's `Repair` record). A *drift repair* is a run for drift (`Decision.drifted`).
-
 See docs/guide/approvals.md and docs/operations/drift.md.
 """
 
@@ -95,18 +94,13 @@ class Candidate(Struct, frozen=True):
         """Whether the unit has no work so far, before --reapply, `nyl exec` and drift are considered."""
         return self.decision.status is DecisionStatus.CURRENT
 
-    @property
-    def changed_with_exec(self) -> bool:
-        """Whether `nyl exec` has changed the unit since its last execution."""
-        return self.repair is not None
-
 
 def permit(candidate: Candidate, rules: RunRules) -> Decision:
     """Apply drift repair, --reapply and approval rules to a decision."""
     decision = candidate.decision
     if candidate.current:
         permitted = _permit_current(candidate, rules)
-        rerun_needs_approval = not candidate.safe or candidate.policy is not None or candidate.changed_with_exec
+        rerun_needs_approval = not candidate.safe or candidate.policy is not None or candidate.repair is not None
         reverts_manual_changes = permitted.drifted or permitted.forced  # The driver is asked to do so.
         return replace(permitted, unsafe=rerun_needs_approval, restores=reverts_manual_changes)
     if decision.status is not DecisionStatus.READY:
@@ -136,7 +130,7 @@ def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
         forced = Decision(DecisionStatus.READY, reason, drifted=has_drift, forced=True)
         return _apply_approval(candidate, rules, forced)
     # After `nyl exec`, the receipt may no longer describe the resources.
-    if candidate.changed_with_exec:
+    if candidate.repair is not None:
         after_exec = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=has_drift, repaired=True)
         return _apply_approval(candidate, rules, after_exec)
     if has_drift:
@@ -180,7 +174,7 @@ def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
 def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
     """Attach the unit's approval and permission to the decision, or make the unit await approval."""
     subject = ApprovalSubject(
-        candidate.key, policy=candidate.policy, replanned=candidate.replanned, repaired=candidate.changed_with_exec
+        candidate.key, policy=candidate.policy, replanned=candidate.replanned, repaired=candidate.repair is not None
     )
     approval = rules.approved.get(candidate.unit)
     decision = replace(decision, limit=candidate.review.limit)

@@ -36,7 +36,6 @@ from nyl.state.model.documents import (
     DesiredUnit,
     LifecycleState,
     ObservedUnit,
-    UnitIdentity,
     Work,
 )
 from nyl.state.model.snapshot import RunRef, StateSnapshot
@@ -189,8 +188,8 @@ class Takeover(Struct, dict=True):
     def _uncertain_checkpoint(
         self, entry: DeadRunEntry, reason: str, observed: ObservedUnit | None
     ) -> Checkpoint | None:
-        identity = _identity(entry, observed)
-        if identity is None or self.at is None:
+        document = entry.document or observed  # Either identifies the unit.
+        if document is None or self.at is None:
             return None
         condition = Condition(
             ConditionState.UNCERTAIN,
@@ -203,10 +202,10 @@ class Takeover(Struct, dict=True):
         )
         # Keep the stored receipt and claims, because the resources that they describe may still exist.
         receipt = observed.receipt if observed else None
-        teardown_progress = entry.wait or (observed.teardown if observed else None)
+        progress = entry.wait or (observed.teardown if observed else None)  # how far a teardown has come
         claims = observed.claims if observed else {}
         exec_change = repair_of(observed)  # the record of a `nyl exec` since the receipt
-        return Checkpoint(ObservedUnit(identity, receipt, condition, teardown_progress, exec_change, claims=claims))
+        return Checkpoint(ObservedUnit(document.unit, receipt, condition, progress, exec_change, claims=claims))
 
 
 def take_over(
@@ -261,9 +260,3 @@ def _with_stored_hold(document: DesiredUnit | None, stored: DesiredUnit | None) 
     if document is None or stored is None or stored.lifecycle is not LifecycleState.HELD:
         return document
     return replace(document, lifecycle=LifecycleState.HELD, hold=stored.hold, deletion=stored.deletion)
-
-
-def _identity(entry: DeadRunEntry, observed: ObservedUnit | None) -> UnitIdentity | None:
-    if entry.document is not None:
-        return entry.document.unit
-    return observed.unit if observed else None

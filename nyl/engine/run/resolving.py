@@ -29,7 +29,6 @@ from nyl.engine.resolution.forks import Forks
 from nyl.engine.resolution.former_units import recall_former_units
 from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.resolution.producers import UpstreamOutcome
-from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.resolution.resolver import Resolver, SourceFacts
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
@@ -40,7 +39,6 @@ from nyl.state.model.snapshot import StateSnapshot
 
 if TYPE_CHECKING:
     from nyl.engine.execution.rotations import Rotations
-
 
 _WAITS_FOR_OPERATOR = (DecisionStatus.HELD, DecisionStatus.FAILED, DecisionStatus.UNCERTAIN)
 
@@ -86,6 +84,16 @@ def resolve_environment(
     own = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
         own.inputs.evaluate_ahead(units.values(), invocation.slot_count)  # Run the fingerprints concurrently.
+    # These facts can keep a declared unit from running, as when a newer commit has already deployed it.
+    source = SourceFacts(
+        commit=prepared.source.commit,
+        is_older=forks.is_older,
+        is_diverged=forks.is_diverged,
+        exclusions=_excluded_units(prepared),
+        former_units=former_units,
+        # Returns whether this commit changes the desired document of a unit that does not need to run.
+        would_store_document=partial(would_store_document, prepared, ledger),
+    )
     resolver = Resolver(
         units=units,
         order=prepared.order,
@@ -96,12 +104,17 @@ def resolve_environment(
         ledger=ledger,
         # In a preview, failed and uncertain units run again without `nyl recover`.
         rules=replace(rules, retries=prepared.environment.is_preview),
-        source=_source_facts(prepared, ledger, forks, former_units),
+        source=source,
         rotated=rotations.redeployed_keys if rotations else None,  # returns the changed secrets that make a unit run
     )
 
-    # 4. Give the lifecycle the checks that can make a teardown wait.
-    _add_teardown_checks(lifecycle, workspace, prepared, resolver, ledger)
+    # 4. Make the teardown of `cache` wait if it is a producer of a declared unit, or if such a unit's files name it.
+    find_producers = partial(_declared_producers, prepared, resolver, is_dry_run=lifecycle.is_dry_run)
+    find_readers = partial(declared_readers, workspace, prepared)
+    lifecycle.use_declarations(find_producers, find_readers)
+    # It also waits if Terragrunt excludes it.
+    commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
+    lifecycle.obey_exclusions(workspace, prepared.environment, commits)
     return resolver
 
 
@@ -132,33 +145,6 @@ def _check_and_mark_leaving(
     # Tearing down a renamed or copied unit would destroy the resources of the new unit, its "twin".
     record_twins(workspace, prepared, ledger, rename_history)
     lifecycle.mark_leaving(ledger)
-
-
-def _source_facts(
-    prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, former_units: Mapping[str, Resolution]
-) -> SourceFacts:
-    """Collect what can keep a declared unit from running at this commit, as when a newer one has deployed it."""
-    return SourceFacts(
-        commit=prepared.source.commit,
-        is_older=forks.is_older,
-        is_diverged=forks.is_diverged,
-        exclusions=_excluded_units(prepared),
-        former_units=former_units,
-        # Returns whether this commit changes the desired document of a unit that does not need to run.
-        would_store_document=partial(would_store_document, prepared, ledger),
-    )
-
-
-def _add_teardown_checks(
-    lifecycle: LifecycleWork, workspace: Workspace, prepared: PreparedEnvironment, resolver: Resolver, ledger: Ledger
-) -> None:
-    # The teardown of `cache` waits if it is a producer of a declared unit, or if such a unit's files name it.
-    find_producers = partial(_declared_producers, prepared, resolver, is_dry_run=lifecycle.is_dry_run)
-    find_readers = partial(declared_readers, workspace, prepared)
-    lifecycle.use_declarations(find_producers, find_readers)
-    # It also waits if Terragrunt excludes it.
-    commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
-    lifecycle.obey_exclusions(workspace, prepared.environment, commits)
 
 
 def _commits_with_teardown_exclusions(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:

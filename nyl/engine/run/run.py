@@ -279,15 +279,15 @@ def _preview_continuation(workspace: Workspace, name: str) -> CommandLine | None
 
 
 def _release_lease(
-    session: Session, run: RunDescription, clock: Clock, imported_refs: Consumption, kinds: Mapping[str, Kind]
+    session: Session, run: RunDescription, clock: Clock, consumes: Consumption, kinds: Mapping[str, Kind]
 ) -> Released:
     """Release the lease, first recording any holds that arrived during the transition.
 
     `nyl hold` cannot take the lease while this run has it, so it pushes the hold to a ref of this run instead.
 
-    `imported_refs` of dead runs are deleted even if the run wrote nothing. `kinds` are the declared units' kinds.
+    `consumes` lists dead runs' refs to delete even if the run wrote nothing. `kinds` are the declared units' kinds.
     """
-    release = session.release(imported_refs)
+    release = session.release(consumes)
     # Releasing the lease deletes this run's refs, and a new hold would be lost with them. If such a hold has arrived,
     # `session.release` keeps the lease and returns the hold. Record it, and try again.
     while not release.ended:

@@ -127,10 +127,7 @@ def packed(content: ChartContent) -> bytes:
 
 
 def packed_subchart(content: ChartContent) -> bytes:
-    """Pack a rewritten subchart to replace its `.tgz` in the parent's `charts/`, for a temporary render.
-
-    The files keep the order of the original archive, because Helm renders the CRDs in that order.
-    """
+    """Pack a rewritten subchart to replace its `.tgz`. The order of its files is kept, as it orders the CRDs."""
     return zlib.compress(_tar(content.files.items()), level=0, wbits=_GZIP_FORMAT)
 
 

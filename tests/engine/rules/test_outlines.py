@@ -8,7 +8,7 @@ from nyl.engine.model.results import Action
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.ceilings import Ceiling
 from nyl.engine.rules.next_steps import varying_plan_advice
-from nyl.engine.rules.permissions import Consent, Permission, outline_digest
+from nyl.engine.rules.permissions import Consent, Permission, SeenPlan, outline_digest
 from nyl.engine.rules.plan_stops import check_change
 from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedUnit, _Preview, by_outline
 from nyl.project.resources import Enforcement
@@ -67,7 +67,7 @@ def test_other_stops_offer_no_outline(planned, permission):
 
 @pytest.mark.parametrize(("digest", "is_outline"), [("new", False), ("former", False), (OUTLINE, True)])
 def test_each_digest_approves_its_own_plan_and_no_other(digest, is_outline):
-    consents = (Consent("key", digest), Consent(digest=digest))
+    consents = (Consent("key", digest), SeenPlan(digest=digest))
     permission = Permission(REVIEWED, consents, destruction_needs_showing=True, destruction_needs_digest=True)
     assert (check_change(FRESH, permission), permission.is_by_outline(FRESH)) == (None, is_outline)
 
@@ -84,7 +84,7 @@ def test_each_attribute_is_named_once_before_any_is_repeated():
 
 
 def test_the_outline_of_an_earlier_execution_key_approves():
-    permission = Permission(REVIEWED, (Consent("key", OUTLINE), Consent(digest=OUTLINE)))
+    permission = Permission(REVIEWED, (Consent("key", OUTLINE), SeenPlan(digest=OUTLINE)))
     with_new_key = replace(FRESH, outline="new")
     assert check_change(with_new_key, permission)
     assert check_change(replace(with_new_key, former_outline=FRESH.outline), permission) is None

@@ -11,7 +11,7 @@ from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, LeavingEffect
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.ceilings import Ceiling
-from nyl.engine.rules.permissions import Consent, Permission, with_approval
+from nyl.engine.rules.permissions import Consent, Permission, SeenPlan, with_approval
 from nyl.engine.rules.plan_stops import LimitExceeded, check_change
 from nyl.engine.rules.reviewed_plan import (
     ReviewDecision,
@@ -147,14 +147,14 @@ def test_a_change_is_covered_if_it_leads_to_the_reviewed_result(reviewed, target
         "behind the tip": (BEHIND, HARMLESS),
         "behind the tip, approved": (approved(BEHIND, "new"), HARMLESS),
         "not shown, approved": (approved(shown(), "new"), UNSEEN),
-        "a shown replacement": (shown(Consent(), Consent(resources=_changes("replace"))), UNSEEN | {"replace"}),
-        "a shown digest": (shown(Consent(digest="old"), Consent(digest="new")), _ACTIONS),
+        "a shown replacement": (shown(SeenPlan(), SeenPlan(resources=_changes("replace"))), UNSEEN | {"replace"}),
+        "a shown digest": (shown(SeenPlan(digest="old"), SeenPlan(digest="new")), _ACTIONS),
         "a teardown that was not shown": (shown(is_teardown=True), set()),
         "a teardown that was only approved": (approved(shown(is_teardown=True), "new"), set()),
-        "a shown teardown": (shown(Consent(teardown=True), is_teardown=True), UNSEEN),
-        "a teardown that was shown as an execution": (shown(Consent(), is_teardown=True), set()),
+        "a shown teardown": (shown(SeenPlan(teardown=True), is_teardown=True), UNSEEN),
+        "a teardown that was shown as an execution": (shown(SeenPlan(), is_teardown=True), set()),
         "a teardown without --shown": (Permission(is_teardown=True), _ACTIONS),
-        "a teardown's shown digest": (shown(Consent(digest="new"), is_teardown=True), _ACTIONS),
+        "a teardown's shown digest": (shown(SeenPlan(digest="new"), is_teardown=True), _ACTIONS),
     },
 )
 def test_a_limit_covers_only_these_actions(limit, covered):
@@ -187,7 +187,7 @@ def test_the_stop_that_is_hardest_to_lift_is_reported(permission, cause):
         "another digest": (Consent("key", "old"), False),
         "no digest": (Consent("key"), False),
         "a digest that CI copied": (Consent("key", "new", by_person=False), False),
-        "a plan that was only shown": (Consent(digest="new"), False),
+        "a plan that was only shown": (SeenPlan(digest="new"), False),
     },
 )
 def test_only_a_persons_approval_of_the_digest_waives_a_policy(consent, waives):
@@ -346,14 +346,14 @@ def test_a_plan_covers_the_teardown_of_one_incarnation(entry, document, reports_
     assert _result(review_deletion(entry, document, LeavingEffect.TEARDOWN, reports_digest=reports_digest)) == expected
 
 
-SEEN = Consent(teardown=True)
+SEEN = SeenPlan(teardown=True)
 
 
 @table(
     "review, seen, reports_digest, expected",
     {
         "a script, shown": (ReviewDecision(), [SEEN], False, None),
-        "a script, not shown": (ReviewDecision(), [Consent()], False, REFUSED),
+        "a script, not shown": (ReviewDecision(), [SeenPlan()], False, REFUSED),
         "shown": (
             ReviewDecision(limit=LIMIT),
             [SEEN],
