@@ -73,8 +73,7 @@ class Repository:
         if not start.is_dir():
             raise _no_repository(start)
         gateway = replace(Gateway.from_environ(environ, calls), is_cancelled=is_cancelled)
-        # In a container job, the checkout often belongs to another user, and Git would reject it. Running nyl in a
-        # project already trusts its code, so mark this one repository as safe.
+        # If another user owns the checkout, as in a container job, Git rejects it. Exempt only this repository.
         if root := _root_of_other_user(start):
             gateway = gateway.with_config([("safe.directory", str(root))])
         return cls(_query_layout(start, gateway), gateway, clock, on_wait)
