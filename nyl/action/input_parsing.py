@@ -28,7 +28,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
     """Parse the inputs. Raises NYL-ACTION-INPUT with all invalid ones."""
     reader = _Reader(environ, Problems())
     inputs = ActionInputs(
-        operation=reader.value("command", Command, Command.PLAN, _choices(Command)),
+        reader.value("command", Command, Command.PLAN, _choices(Command)),
         environments=reader.words("environment"),
         selectors=tuple(reader.text("selector").split()),
         groups=reader.words("group"),
@@ -69,7 +69,8 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         plan_stages=reader.value("plan-stages", _parse_stages, None, "the `stages` output of a validate step"),
         run_stages=reader.value("run-stages", _parse_stages, (), "the `stages` output of a validate step"),
         operation_name=reader.text("operation-name"),  # `action.yml` passes the input `operation` under this name
-        # Not trimmed: workflows up to 0.5.0 also paste it into `args`, so `forms.check_form` must check the same text.
+        # Workflows up to 0.5.0 also paste `unit` into `args`, where a line break starts another argument.
+        # Keep its whitespace, so that the check of the operation's inputs sees the same text.
         unit=reader.verbatim("unit"),
         id=reader.text("id"),
         from_environment=reader.text("from-environment"),

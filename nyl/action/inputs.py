@@ -9,7 +9,8 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
-from nyl.action.github_run import DEPLOY_OPERATION
+DEPLOY_OPERATION = "deploy"
+"""The operation that deploys a chosen commit instead of the environment's source."""
 
 
 class Command(StrEnum):
@@ -47,6 +48,7 @@ class CompareValues(StrEnum):
 
     ALWAYS = "always"
     IF_REVIEWED = "if-reviewed"
+    """Only if a person has approved a job of the workflow run. Otherwise, only the outlines must be equal."""
 
 
 class OnPause(StrEnum):
@@ -67,10 +69,11 @@ class CommentObjection(NamedTuple):
 
 @dataclass(frozen=True)
 class ActionInputs:
-    """A step's parsed inputs, such as `plan_file` for the input `plan-file`. `action.yml` describes each one."""
+    """A step's parsed inputs, such as `plan_file` for the input `plan-file`."""
 
     # The fields up to `reason` are released, so their names and order are fixed.
     operation: Command
+    """The step's command, under its released name. Read it as `command`. The operation is in `operation_name`."""
     environments: tuple[str, ...] = ()
     selectors: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -82,6 +85,7 @@ class ActionInputs:
     allow_teardown: bool = False
     summary: bool = True
     fail_on_waiting: bool | None = None
+    """Whether waiting units fail the step. With None, they fail every command except `plan`."""
     token: str = field(default="", repr=False)
     allow_teardown_of: tuple[str, ...] = ()
     preview: bool = True
@@ -102,6 +106,7 @@ class ActionInputs:
     release_branches: tuple[str, ...] = ()
     skip_environments: tuple[str, ...] = ()
     require_environment: str = ""
+    """An environment that must be among those that the run deploys."""
     pipelines: tuple[str, ...] = ()
     """The entries of `github.pipelines` in nyl.toml to deploy. Each is a group of environments, such as one team's."""
 
@@ -116,13 +121,16 @@ class ActionInputs:
     wait_if_newest: timedelta | None = None
     """A longer `wait_for_runs`, which applies while the run's commit is the newest on its branch."""
     skip_superseded: bool = False
+    """Whether to end with a notice instead of an error if a newer commit supersedes the run."""
     plan_only: bool = False
     require_review: bool = False
+    """Whether a reconcile may destroy only what a person has reviewed."""
     compare_values: CompareValues = CompareValues.ALWAYS
     on_pause: OnPause = OnPause.WARN
     approve_workflow: str = ""
     """The workflow that reports link to for approvals, such as `nyl-approve.yml`."""
     omitted_pipelines: str = ""
+    """A line of Markdown for the comment, which names the pipelines that `select-pipelines` left out."""
 
     # For an operation.
     operation_name: str = ""
@@ -134,6 +142,7 @@ class ActionInputs:
     # For other purposes.
     cache_providers: bool = False
     preview_label: str = ""
+    """The label that a pull request needs to keep its preview."""
     issue: bool = False
     """Whether `verify` keeps its findings in a GitHub issue."""
 
@@ -146,11 +155,11 @@ class ActionInputs:
 
     @property
     def command(self) -> Command:
-        """The input `command`."""
+        """What the step does, such as `plan`."""
         return self.operation
 
     @property
-    def is_deploy(self) -> bool:
+    def deploys_chosen_version(self) -> bool:
         """Whether the step plans or applies a chosen version, with the operation `deploy` or `rollback`."""
         return self.operation_name == DEPLOY_OPERATION or self.is_rollback
 

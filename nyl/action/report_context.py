@@ -11,7 +11,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from nyl.action.github_run import ACTION_COMMAND, DEPLOY_OPERATION, open_workspace
+from nyl.action.github_run import ACTION_COMMAND, open_workspace
+from nyl.action.inputs import DEPLOY_OPERATION
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.core.system import surroundings

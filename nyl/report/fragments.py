@@ -92,7 +92,7 @@ def worst_state(section: EnvironmentReport) -> str:
     if has_errors(section) and not section.units:
         if any(diagnostic.code is Code.PROMOTION_MISSING for diagnostic in section.diagnostics):
             return "awaiting-promotion"
-        return "not initialized" if section.is_new else "unreadable"
+        return "not initialized" if section.is_uninitialized else "unreadable"
     states = {unit.verdict for unit in section.units if isinstance(unit.verdict, UnitState)}
     for severity in (Exit.UNCERTAIN, Exit.FAILED, Exit.WAITING):
         matching = {state for state in states if state.exit is severity}

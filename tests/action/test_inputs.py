@@ -8,7 +8,7 @@ from nyl.action.command_lines import ReportFiles, command_line
 from nyl.action.input_parsing import PREFIX, action_inputs
 from nyl.action.inputs import ActionInputs, Command, CommentMode
 from nyl.action.plan_file import plan_approvals
-from nyl.action.results.comment_keys import comment_key
+from nyl.action.results.comment_keys import base_key
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 
@@ -150,14 +150,14 @@ def test_jobs_for_different_environments_have_comments_of_their_own() -> None:
     inputs = [
         ActionInputs(Command.PLAN, (name,), working_directory=directory) for name in "ab" for directory in (".", "x")
     ]
-    assert len({comment_key(each) for each in inputs}) == 4
-    assert comment_key(inputs[0]) == "plan a"
+    assert len({base_key(each) for each in inputs}) == 4
+    assert base_key(inputs[0]) == "plan a"
 
 
 def test_a_given_key_wins_and_a_long_one_is_shortened_but_stays_its_own() -> None:
-    assert comment_key(ActionInputs(Command.PLAN, comment_key="mine")) == "mine"
+    assert base_key(ActionInputs(Command.PLAN, comment_key="mine")) == "mine"
     long = [ActionInputs(Command.PLAN, ("e" * 300 + name,)) for name in "ab"]
-    keys = {comment_key(each) for each in long}
+    keys = {base_key(each) for each in long}
     assert len(keys) == 2
     assert all(len(each) < 200 for each in keys)
 

@@ -53,10 +53,10 @@ def _push_adds(workspace: Workspace, name: str, base: str) -> bool:
         each for key, each in base_environments.items() if key not in workspace.worktree.environments
     ]
     removed_states = states.read_all(removed_environments).values()
-    # The push restores the environment, whose state may have been lost.
+    # If a recent commit declared the environment, the push only restores it, and its state may have been lost.
     if name in declared_before:
         return False
-    # It may be a removed environment under a new name, unless all of those are known to have no units.
+    # If the push also removes an environment that may have units, `name` may be its new name.
     return all(map(_is_known_to_be_empty, removed_states))
 
 

@@ -8,8 +8,8 @@ _KEPT_KEY_LENGTH = 120
 """How much of a long comment key is kept, before a hash. The result stays below a key's maximum length."""
 
 
-def comment_key(inputs: ActionInputs) -> str:
-    """Return the input `comment-key`, or else the command and selection, such as `plan dev`. `step_key` extends it."""
+def base_key(inputs: ActionInputs) -> str:
+    """Return the input `comment-key`, or else the command with its PromotionPath or environments: `plan dev`."""
     if inputs.comment_key:
         return inputs.comment_key
     folder = [] if inputs.working_directory == "." else [inputs.working_directory]
@@ -22,7 +22,7 @@ def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
 
     The key of a deployment's result includes the run and the attempt, so that no later run replaces that comment.
     """
-    key = comment_key(inputs)
+    key = base_key(inputs)
     if inputs.command not in (Command.RECONCILE, Command.TEARDOWN, Command.WAIT):
         return key
     # A `comment-key` input may have the maximum length, which leaves no room for the suffix.

@@ -47,7 +47,7 @@ def project_usage(workspace: Workspace, settings: GitHubSettings) -> Usage:
         raise NylErrors(NylError(each.code, each.message, each.fix, location=each.location) for each in problems)
 
     units = [unit for selected in check.units.values() for unit in selected.values()]
-    # Unmerged code would run in the default branch's jobs, and could write cache entries that every deployment unpacks.
+    # If an environment deploys unmerged code, cache nothing: it could write entries that every deployment unpacks.
     may_cache = settings.cache_providers and not any(map(_runs_unmerged_code, environments.values()))
     return Usage(
         stages=max(1, stage_count(settings.stages, environments, check.dependencies())),
@@ -142,6 +142,7 @@ def write_first_stages(workspace: Workspace) -> bool:
     project = workspace.worktree
     # Existing workflows have one job per stage, and fail if there are more stages.
     is_deployed = RECONCILE_WORKFLOW in files or "reconcile" in action_commands(files)
+    # If the repository has several projects, its workflows may instead be those of another one.
     if is_deployed or generation_options(files).is_for_another_project(workspace.root, project.folder or "."):
         return False
     order = deployment_order(workspace, project.config.github.stages)
@@ -149,7 +150,7 @@ def write_first_stages(workspace: Workspace) -> bool:
     if not order.early_production() or file.is_symlink():
         return False
     edited = with_setting(file.read_bytes(), "github", order.production_last().setting)
-    if edited is None:
+    if edited is None:  # `stages` is already set, or the file's syntax does not allow adding a line
         return False
     write_atomically(file, edited)
     return True

@@ -44,7 +44,7 @@ _LONGEST_POLL_SECONDS = 15.0
 def wait_for_runs(
     environment: str, limit: timedelta, process: Surroundings, *, limit_if_newest: timedelta | None = None
 ) -> bool:
-    """Wait until no run holds the environment's lease. Return False if the environment is new and has no state.
+    """Wait until no run holds the environment's lease. Return whether the environment was never initialized.
 
     Suppose that B reverts A. A's run records its results only when it ends. A plan of B before then finds nothing to
     do, so A would stay deployed. If A's run starts only after this wait, it finds B on the branch and stops.
@@ -62,11 +62,11 @@ def wait_for_runs(
             snapshot = store.read()
         except NylError as error:
             if error.diagnostic.code is Code.STATE_MISSING:
-                return not isinstance(error, NotInitialized)  # A lost state is not new. The plan reports either case.
+                return isinstance(error, NotInitialized)  # False for a lost state. The plan reports either case.
             raise
         lease = assess_lease(snapshot.lease, snapshot.runs, clock.now())
         if lease.status is not LeaseAvailability.HELD or lease.holder is None:
-            return True
+            return False
         run = one_line(f"run {lease.holder.run} ({lease.holder.operation}) by {lease.holder.runner}")
         waited = clock.now() - started
         if waited >= limit:
@@ -156,7 +156,8 @@ def superseded_reason(
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
     is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
     # A command that leaves only some units to a newer commit exits as waiting. A reconcile has deployed the others.
-    # A plan has not, and a reason would cancel its reconcile. Frequent merges could then prevent every deployment.
+    # After a plan, they still have to be deployed. Returning a reason would make the workflow skip that reconcile, so
+    # frequent merges could prevent every deployment.
     may_be_superseded_in_part = exit is Exit.WAITING and step_command is Command.RECONCILE and not errors
     if is_superseded:
         causes = errors
@@ -201,7 +202,7 @@ def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext,
 
 
 def _deploys_without_remote(workspace: Workspace, environment: Environment) -> bool:
-    """Return whether the source is a local commit, may be unprotected, and the state is in another repository."""
+    """Return whether a reconcile needs the project's remote for neither its commit, protected refs nor state."""
     revision = environment.source.revision
     is_local_commit_id = revision is not None and workspace.objects.resolve(revision) == revision
     return is_local_commit_id and environment.allow_unprotected_source and environment.state.repository is not None

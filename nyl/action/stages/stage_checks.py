@@ -24,24 +24,24 @@ _SKIP_ADVICE = "to bypass the earlier stages, set its input `skip`, which also d
 def check_selection(
     environments: Mapping[str, Environment],
     skipped: Collection[str],
-    to_approve: str,
+    required: str,
     branch: str | None,
     release_branches: Collection[str],
 ) -> None:
-    """Raise NYL-ACTION-INPUT unless the named environments exist, and `branch` deploys `to_approve`, if it is set."""
-    for name in filter(None, (*skipped, to_approve)):
+    """Raise NYL-ACTION-INPUT unless the named environments exist, and `branch` deploys `required`, if it is set."""
+    for name in filter(None, (*skipped, required)):
         if name not in environments:
             fix = suggest(name, environments, "environment")
             raise NylError(Code.ACTION_INPUT, f"Unknown environment {name}.", fix)
-    if not to_approve:
+    if not required:
         return
-    if to_approve in skipped:
-        raise NylError(Code.ACTION_INPUT, f"Cannot both approve and skip {to_approve}.", "remove it from `skip`")
-    deploying_branch = release_branch(environments[to_approve].source, release_branches)
+    if required in skipped:
+        raise NylError(Code.ACTION_INPUT, f"Cannot both approve and skip {required}.", "remove it from `skip`")
+    deploying_branch = release_branch(environments[required].source, release_branches)
     if deploying_branch != branch:
         where = f"the branch {deploying_branch}" if deploying_branch else "the default branch"
         fix = f"start the workflow again, and choose {where} under `Use workflow from`"
-        raise NylError(Code.ACTION_INPUT, f"Only {where} deploys {to_approve}.", fix)
+        raise NylError(Code.ACTION_INPUT, f"Only {where} deploys {required}.", fix)
 
 
 def check_changes_passed(environment: str, unit: str, status: Report, branch: str | None) -> None:
@@ -88,8 +88,8 @@ def not_reached_error(environment: str, commit: str, *, is_promoted: bool, pipel
     `pipeline` is the key of the environment's team in `github.pipelines`, if it has one.
     """
     message = f"Commit {commit[:12]} has not reached {environment} yet, so this would bypass the earlier environments."
-    # Not `command("reconcile")`, which the report would reword as the `deploy` operation that has just been rejected.
     pipeline_input = f" with `pipelines: {pipeline}`" if pipeline else ""
+    # Name the workflow. A report would turn `command("reconcile")` into the `deploy` operation that was just rejected.
     fix = f"run the `nyl-reconcile` workflow{pipeline_input}; {_SKIP_ADVICE}"
     if is_promoted:
         fix = "promote the commit with the `nyl-promote` workflow"

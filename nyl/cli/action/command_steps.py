@@ -57,8 +57,7 @@ def _wait_and_detect_new_environment(inputs: ActionInputs, process: Surroundings
         return False
     from nyl.action.stages.newer_commits import wait_for_runs
 
-    environment = inputs.environments[0]
-    return not wait_for_runs(environment, inputs.wait_for_runs, process, limit_if_newest=inputs.wait_if_newest)
+    return wait_for_runs(inputs.environments[0], inputs.wait_for_runs, process, limit_if_newest=inputs.wait_if_newest)
 
 
 def _run_and_publish(
@@ -77,9 +76,7 @@ def _run_and_publish(
         exit_code = emit(report, Form.TEXT, files.targets, environ=process.environ)
         return publish(inputs, files, exit_code, process)
     if yields_to_newer_commit:
-        # The reconcile did not run, which counts as an error. `publish` looks for a newer commit after any such step,
-        # and replaces the error with a notice.
-        return publish(inputs, files, Exit.ERROR, process)
+        return _publish_superseded(inputs, files, process)
     # The workflow that deploys merges sets `skip-superseded`. If a merge adds an environment, which has no state yet,
     # that workflow publishes an empty plan instead of failing, so that the later stages can start.
     if is_new_environment and inputs.skip_superseded:
@@ -89,6 +86,11 @@ def _run_and_publish(
             exit_code = emit(empty_plan, Form.TEXT, files.targets, environ=process.environ)
             return publish(inputs, files, exit_code, process)
     return publish(inputs, files, run_with_reports(inputs, files, process), process)
+
+
+def _publish_superseded(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
+    """Publish a notice that a newer commit will deploy. `publish` gives it in place of an error without a report."""
+    return publish(inputs, files, Exit.ERROR, process)
 
 
 def _must_yield_to_newer_commit(inputs: ActionInputs, process: Surroundings) -> bool:

@@ -3,10 +3,11 @@
 | Input | Effect |
 | --- | --- |
 | `require-stages-for: db` | Fails if `db` has changed, and an earlier stage has not deployed this commit |
-| `skip-superseded` | Fails if the default branch no longer deploys the environment from the job's branch |
+| `skip-superseded` | Fails, and does not skip, if the default branch gave the environment another source branch |
 | `skip-environments`, `require-environment` | Fails for an unknown name, or if another branch must deploy it |
 | `require-review` | Limits the reconcile's destructive changes to those that a person has reviewed |
-| `on-pause: stop` or `resume` | Stops the reconcile at a pause, unless a person has approved a plan that showed it |
+| `on-pause: stop` | Stops the reconcile at a pause, unless a person has approved a plan that showed it |
+| `on-pause: resume` | Like `stop`, but needs no approval in the first attempt of a workflow run |
 | `approve-plan` | Adds the plan file's digests to `inputs.approve` |
 
 The step then runs nyl in this process. That *nested command* reads further settings from `os.environ`.
@@ -93,15 +94,16 @@ def _withheld_variables(inputs: ActionInputs, process: Surroundings) -> list[str
     request = event_pull_request(environ)
     if request is not None and (request.is_fork or is_dependabot_run(environ)):
         return ["*"]
+    # The workflow lists the secrets and variables that it passes, as in `NYL_ACTION_PASSED="DB_PASSWORD REGION"`.
     passed_by_workflow = environ.get("NYL_ACTION_PASSED", "").split()
     unset = {name for name in passed_by_workflow if not environ.get(name)}
     if not unset:
         return []
     settings = github_settings(process)
     # `unset` includes the variables of other environments, so keep those that nyl.toml lists for this step's.
-    # For the name "", `settings.passed` returns the variables that all environments share.
-    environments = inputs.environments or [""]
-    expected = {name for environment in environments for name in settings.passed(environment)}
+    expected = set(settings.passed())  # those that all environments share
+    for environment in inputs.environments:
+        expected.update(settings.passed(environment))
     return sorted(unset & expected)
 
 

@@ -52,9 +52,10 @@ class ReportFileWriter(Struct, frozen=True):
         environ = self.environ
         is_json = target.form is TargetForm.JSON
         is_in_action = ACTION_COMMAND in environ
+        # Programs read JSON, so it keeps the repetitive warnings, and the `TF_VAR_*` values in outputs.
         adapted = with_adapted_diagnostics(report, environ, is_quiet=not is_json)
         if is_json and is_in_action:
-            # The Action turns this file's diagnostics into annotations, so they need the wording for people.
+            # The Action turns this file's diagnostics into annotations, so reword their messages for people.
             adapted = with_worded_messages(adapted)
         masked = without_runner_values(adapted, environ, self.public_variables, self.secrets, keeps_outputs=is_json)
         try:
@@ -143,8 +144,9 @@ def _target_chunks(report: Report, form: TargetForm, environ: Mapping[str, str])
 
         # After `nyl status --local`, the commands that the page suggests need --local too.
         return [html_text(report, local_fix) if report.activity and report.activity.local else html_text(report)]
-
-    return [comment_in(environ, report) if form is TargetForm.MARKDOWN else summary_in(environ, report)]
+    if form is TargetForm.SUMMARY:
+        return [summary_in(environ, report)]
+    return [comment_in(environ, report)]  # TargetForm.MARKDOWN
 
 
 def _unwritable(target: Target, reason: str) -> NylError:

@@ -88,7 +88,8 @@ def extension_drafts(
 ) -> list[UnitDraft]:
     """Draft an extension for each requested deployment whose unit exists, but is disabled in its environment.
 
-    Only an environment that this command creates, or that -e names, is added to a unit.
+    Only an environment that this command creates, or that -e names, is added to a unit. `existing` has one entry per
+    unit and environment.
     """
     drafts = []
     deployment_counts = Counter((each.directory, each.environment) for each in requested)
@@ -98,7 +99,7 @@ def extension_drafts(
             continue  # the user has already chosen its environment
         candidates = [unit for unit in units if unit.environment == deployment.environment and unit.is_selected]
         is_unambiguous = len(candidates) == 1 and deployment_counts[deployment.directory, deployment.environment] == 1
-        if not is_unambiguous:
+        if not is_unambiguous:  # nyl cannot tell which unit belongs to which deployment
             continue
         (unit,) = candidates
         # Only an `enabled` line in the form that this command writes can be extended.
@@ -151,15 +152,14 @@ def _names_by_pattern(
     without_unit_by_pattern: Mapping[str, Sequence[RootDeployment]],
     is_taken: Callable[[str], bool],
 ) -> dict[str, str]:
-    """Name the unit of each pattern, after the end of its path.
-
-    Suppose that `envs/dev/cache` already has the unit `cache`, and is then copied to `envs/prod/cache`. `unit_names`
-    would add a hash to the taken name, so the copy is instead named after its environments, as `cache-prod`.
-    """
+    """Name the unit of each pattern, after the end of its path. A name that is taken gets a suffix."""
     path_of = naming_paths_by_pattern(deployments)  # such as {"envs/*/cache": "cache"}
+    name_of_path = unit_names(path_of.values(), is_taken)  # adds a hash to a taken name
+    names = {pattern: name_of_path[path] for pattern, path in path_of.items()}
+
+    # Suppose that `envs/dev/cache` already has the unit `cache`, and is then copied to `envs/prod/cache`. Name the copy
+    # after its environments, as `cache-prod`, instead of with a hash.
     preferred_names = unit_names(path_of.values(), lambda _: False)  # by path, as if no name were taken
-    unique_names = unit_names(path_of.values(), is_taken)  # by path, with a hash added to a taken name
-    names = {pattern: unique_names[path] for pattern, path in path_of.items()}
     deployment_counts = Counter(each.pattern for each in deployments)
     for pattern, group in without_unit_by_pattern.items():
         preferred = preferred_names[path_of[pattern]]

@@ -1,13 +1,15 @@
 """Generate the specs of the units that `nyl discover` proposes, and drop those that do not load.
 
-A *deployment* applies a Terraform root module in one environment, as `envs/dev/app` does in `dev`. It is *requested*
-if it is in the searched directory, and matches -e if that is given. `envs/dev/app` and `envs/prod/app` share the
-*pattern* `envs/*/app`, and so become one unit.
+Suppose that a repository applies the Terraform root modules `envs/dev/app` in `dev` and `envs/prod/app` in `prod`.
+Each of these is a *deployment*. `build_proposal` gives each a `draft`, with a name and a file, and a `unit`, with a
+spec. Both directories match the pattern `envs/*/app`, so both drafts get the name `app` and the file `units/app.yaml`,
+in which the two specs are later merged.
 
-1. `build_proposal` gets a *draft* for each deployment, with the name, kind and file of its unit, and then generates
-   the spec. If the unit exists but is disabled in that environment, the draft `extends` it.
-2. `validate_proposal` loads the project with the new files in memory. A problem in a unit that loads becomes a
-   *review*: a comment in the unit's file for a person to check. Some reviews disable the unit.
+With `-e prod`, only the second deployment is *requested*. If `app` already exists and is disabled in `prod`, that draft
+`extends` it. A module such as `network`, whose path and files name no environment, can have the environment None.
+
+`validate_proposal` then loads the project with the new files in memory. A problem in a unit that loads becomes a
+*review*: a comment in the unit's file for a person to check. Some reviews disable the unit.
 """
 
 from collections import defaultdict
@@ -68,29 +70,28 @@ class DiscoveryProposal(Struct, frozen=True, dict=True):
     """The file of each new environment, by name. It is written only if a generated unit needs it."""
     existing_states: Sequence[TerraformStateOwner]
     """The locations of the existing units' Terraform states, which a new unit may read."""
-    covered: Collection[str]
-    """The directories that already have a unit."""
+    directories_with_unit: Collection[str]
     assumed_kind: str
     """The kind of a unit whose module does not identify the tool."""
     failures: Mapping[str, AdoptionProblem]
     """The directories for which no valid unit can be generated."""
 
     @cached_property
-    def linked(self) -> list[DraftWithUnit]:
+    def units(self) -> list[DraftWithUnit]:
         """The units with their dependencies. Those that share a state or depend on a disabled unit are disabled."""
         units = link_units([unit for _, unit in self.unlinked], self.existing_states)
         return [(draft, unit) for (draft, _), unit in zip(self.unlinked, units, strict=True)]
 
     @property
-    def requested(self) -> list[DraftWithUnit]:
+    def requested_units(self) -> list[DraftWithUnit]:
         """The units of the requested deployments."""
-        return [(draft, unit) for draft, unit in self.linked if draft.is_requested]
+        return [(draft, unit) for draft, unit in self.units if draft.is_requested]
 
     @property
     def files(self) -> dict[str, list[DraftWithUnit]]:
-        """The files that have a requested deployment. Each maps to its *group*: a draft and a unit per deployment."""
+        """The files that have a requested deployment. Each maps to a draft and a unit per deployment."""
         files: dict[str, list[DraftWithUnit]] = defaultdict(list)
-        for draft, unit in self.linked:
+        for draft, unit in self.units:
             # An existing unit is not extended to an environment in which a review would disable it.
             if draft.extends is None or unit.enabled:
                 files[draft.file].append((draft, unit))
@@ -99,8 +100,8 @@ class DiscoveryProposal(Struct, frozen=True, dict=True):
     @property
     def environments(self) -> list[str]:
         """The environments that the files enable, or would enable after a review."""
-        units = (unit for group in self.files.values() for _, unit in group if unit.is_requested)
-        return sorted({environment for unit in units for environment in unit.instances})
+        units = (unit for group in self.files.values() for draft, unit in group if draft.is_requested)
+        return sorted({environment for unit in units for environment in unit.instances})  # keyed by environment
 
 
 def build_proposal(
@@ -119,9 +120,10 @@ def build_proposal(
     assumed_kind = fallback_kind(kinds.values(), workspace.environ, "OpenTofu" if modules.terragrunt else "Terraform")
 
     requested = _requested_deployments(request, modules, deployments)
-    # An existing unit is extended only to a new environment, or to the one in -e. Without -e, the resulting None
-    # matches the deployments that have no environment.
-    extensions = extension_drafts(modules.tree, project, requested, existing, {*environment_files, request.environment})
+    # An existing unit is extended only to a new environment, or to the one in -e.
+    extensible: set[str | None] = set(environment_files)
+    extensible.add(request.environment)  # Without -e, this admits the deployments whose environment is None.
+    extensions = extension_drafts(modules.tree, project, requested, existing, extensible)
     without_unit = [
         replace(each, kind=request.kind or each.kind or kinds[each.directory])
         for each in deployments
@@ -146,8 +148,8 @@ def validate_proposal(
 ) -> DiscoveryProposal:
     """Drop the files that do not load, and add the results of `nyl validate` to the reviews of the others.
 
-    `edits_of` returns the files that the command would write for a proposal. Raises NylError for an existing unit that
-    does not render, because it could cover any module.
+    `edits_of` returns the files that the command would write for a proposal. Raises NylError if an existing unit does
+    not render. nyl then cannot tell which module it deploys, and could generate a second unit for that module.
     """
     # Load the project with the new files. After an error, drop the files that it points to, and try again.
     while True:
@@ -163,7 +165,7 @@ def validate_proposal(
             proposal = _without_files(proposal, messages_by_file)
     diagnostics = list(file_diagnostics(workspace, project, proposal.files)) if proposal.files else []
     reviewed = [(draft, with_reviews(unit, validation_reviews(unit, diagnostics))) for draft, unit in proposal.unlinked]
-    # Reuse an unchanged proposal, because a copy would have to compute `linked` again.
+    # Reuse an unchanged proposal, because a copy would have to compute `units` again.
     return proposal if reviewed == proposal.unlinked else replace(proposal, unlinked=reviewed)
 
 
@@ -189,7 +191,7 @@ def _requested_deployments(
 
 
 class _UnitNames:
-    """Finds the unit that applies a deployment. A draft is named after its pattern, which an existing unit lacks."""
+    """Finds the unit that applies a deployment: a new one by its pattern, or an existing one by its directory."""
 
     def __init__(self, drafts: Sequence[UnitDraft], existing: Sequence[ExistingUnit]) -> None:
         self._drafted = {(draft.deployment.pattern, draft.deployment.environment): draft.name for draft in drafts}

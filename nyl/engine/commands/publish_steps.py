@@ -5,8 +5,9 @@ refs, for the next reconcile to import. A unit with both a local and a remote re
 was rolled back locally, in a clone that is behind `main`. `remaining_steps` then advises:
 
 1. Update the checkout (`_sync_commands`): `git pull --rebase --autostash origin main`.
-2. Allow each conflict to run again, with `nyl recover --retry`.
-3. Deploy (`all_reconciles`): `nyl reconcile -e prod --source 2848f2ce93ff --no-destroy --unit web`.
+2. If a later local reconcile had no --source, revert the broken release on `main` (`revert_step`).
+3. Allow each conflict to run again, with `nyl recover --retry`.
+4. Deploy (`all_reconciles`): `nyl reconcile -e prod --source 2848f2ce93ff --no-destroy --unit web`.
 
 If the histories have not diverged, only `missing_source_warnings` and `interrupted_run_warnings` apply.
 """
@@ -56,12 +57,15 @@ class LocalRunImport(Struct, frozen=True):
 
     @property
     def revert_step(self) -> str:
-        """The advice to revert a version that was rolled back locally, or "" if the user need not do that."""
-        # Suppose that the user rolled back with --source, and then deployed a local fix without --source. The advice
-        # then ends with a plain reconcile. That deploys the usual source, which is broken until the user reverts it.
+        """The advice to revert a broken release in the environment's source, or "" if that is not needed.
+
+        Suppose that the user rolled v2 back with --source, and then deployed a local fix without --source. The advice
+        ends with a plain reconcile, which would deploy v2 from `main` again. So it first says "merge a fix or a revert
+        of any release that you rolled back".
+        """
         if not stopped_using_source_option(self.runs):
             return ""
-        deliver_fix = source_step(self.source)  # such as "merge a fix or a revert"
+        deliver_fix = source_step(self.source)  # "merge a fix or a revert", or "promote …" or "pin …"
         return f"{deliver_fix} of any release that you rolled back (or the next step deploys it again)"
 
     @property
@@ -101,11 +105,11 @@ def remaining_steps(
     they share its state branches. `backup_ref` is the local ref that keeps the original commits for review.
     """
     # A later step may pass an unpushed commit's ID to --source. A rebase would change that ID, so advise a merge.
-    keeps_commit_ids = any(run_import.reconciles_with_source for run_import in imports.values())
-    git_commands = _sync_commands(workspace, keeps_commit_ids=keeps_commit_ids)
+    must_keep_commit_ids = any(run_import.reconciles_with_source for run_import in imports.values())
+    git_commands = _sync_commands(workspace, must_keep_commit_ids=must_keep_commit_ids)
     log_command = _log_command(workspace, selected.remote_store, backup_ref)
     warnings: list[Diagnostic] = []
-    # Advise the user to push the source commits, unless `git_commands` already do that.
+    # `git_commands` leave HEAD on the remote. Without them, as with a detached HEAD, a source commit may be missing.
     if not git_commands:
         warnings += missing_source_warnings(workspace, selected.remote_store, selected.diverged.local_commits)
     for name, run_import in imports.items():
@@ -173,11 +177,11 @@ def _log_command(workspace: Workspace, store: StateStore, ref: str) -> str:
     return shlex.join(["git", *options, "log", ref])
 
 
-def _sync_commands(workspace: Workspace, *, keeps_commit_ids: bool) -> list[str]:
+def _sync_commands(workspace: Workspace, *, must_keep_commit_ids: bool) -> list[str]:
     """Return the `git pull` and `git push` that bring the checkout and its remote branch to the same commit.
 
     The reconcile that imports a local result accepts it as a receipt only if it deploys the inputs with which the unit
-    ran. The user must therefore pull and push first. With `keeps_commit_ids`, unpushed commits are merged, not rebased.
+    ran. The user must therefore pull and push first.
     """
     remote = SourceRemote(workspace)
     branch = remote.attached_branch
@@ -195,7 +199,7 @@ def _sync_commands(workspace: Workspace, *, keeps_commit_ids: bool) -> list[str]
     commands = []
     is_up_to_date = is_ancestor(workspace.repository, remote_tips[0], [head])
     if not is_up_to_date:
-        strategy = "--no-rebase --no-edit" if keeps_commit_ids and not is_pushed else "--rebase"
+        strategy = "--no-rebase --no-edit" if must_keep_commit_ids and not is_pushed else "--rebase"
         commands.append(f"git pull {strategy} --autostash {remote_and_branch}")
     if not is_pushed:
         commands.append(f"git push {remote_and_branch}")
@@ -215,10 +219,9 @@ def _run_each(lines: Sequence[str | CommandLine]) -> str:
 
 
 def _import_steps_warning(environment: str, run_import: LocalRunImport, git_commands: Sequence[str]) -> Diagnostic:
-    """List the steps in order: the Git commands, a manual revert if needed, the retries and the reconciles."""
     before_revert: list[str | CommandLine] = [f"`{line}`" for line in git_commands]
-    # If the environment receives promotions, the user can promote the revert only after the import. So import first
-    # with `nyl recover`. A reconcile would also import, but would deploy the broken version that is still promoted.
+    # If the environment receives promotions, the revert must be promoted, which needs the runs to be imported first.
+    # `nyl recover` only imports them, whereas a reconcile would also deploy the broken version that is still promoted.
     if run_import.revert_step and run_import.source.promotion_path:
         before_revert.append(command("recover", environment))
     # The retries follow the revert, so that no job can deploy the broken version in between.

@@ -1,7 +1,6 @@
 """`nyl state delete`: delete an environment's state once all of its units are torn down.
 
-With --teardown, `decommission` tears them down first. `for_deletion` keeps the error for an unknown environment from
-suggesting a similar name, which the user might delete next.
+With --teardown, `decommission` tears them down first.
 """
 
 from collections.abc import Sequence
@@ -34,7 +33,7 @@ def delete_state(workspace: Workspace, operation: StateOperation) -> Report:
 
     Raises NYL-STATE-IN-USE if an incarnation remains, and the errors of `operate`.
     """
-    # Reject a preview or an unknown name.
+    # Reject a preview or an unknown name. `for_deletion` suggests no similar name, which the user might delete next.
     with for_deletion(operation.environment, "delete its state"):
         declared_environment(workspace, operation.environment)
     return operate(workspace, operation, lambda snapshot, _actor: _deletion_change(snapshot))
@@ -93,7 +92,7 @@ def _check_deletable(teardowns: Teardowns) -> None:
     # Suppose that `app` has Retain, and uses `db` of another environment. nyl rejects a teardown of `db` only as long
     # as this state records `app` as its consumer. Deleting the state would remove that protection.
     for unit, decision in teardowns.decide().items():
-        if decision.status is not TeardownStatus.HAS_PRODUCERS:
+        if decision.status is not TeardownStatus.PROTECTS_PRODUCERS:
             continue
         producers = decision.others
         producers_elsewhere = [name for name in producers if name not in recorded_units]

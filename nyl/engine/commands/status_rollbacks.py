@@ -1,7 +1,7 @@
 """Decide whether `nyl status` should offer a rollback.
 
-Suppose that `db` fails in v2. `with_incident` searches the state's history for the last good run, and adds the commands
-that restore it. That search needs a fetch, so it runs only if the deployment failed or a rollback may be unfinished.
+Suppose that `db` fails in v2. `with_rollback_commands` adds the commands that restore v1. Finding v1 in the state's
+history needs a fetch, so it searches only if the deployment failed or a rollback may be unfinished.
 """
 
 from nyl.core.clock import Instant
@@ -51,14 +51,15 @@ def _has_failed(survey: Survey, report: EnvironmentReport) -> bool:
 
 
 def _may_be_rolling_back(survey: Survey, exit_code: Exit, override: SourceOverride | None, access: StateAccess) -> bool:
-    """Return whether work remains, and the state shows one of the four ways to start a rollback."""
+    """Return whether work remains, and the state shows one of four signs that a rollback may have begun."""
     record = survey.snapshot.environment_record
     if record is None or exit_code is Exit.OK:
         return False
     # 1. A rollback has paused the environment.
     if override is not None and override.pause is not None:
         return True
-    # 2. `nyl recover --retry` has cleared the failure of `db`, which has not succeeded since.
+    # 2. `nyl recover --retry` has cleared the failure of `db`, as a step before the rollback, and `db` has not
+    #    succeeded since.
     if units_with_unfinished_attempts(survey.ledger, record.ownership):
         return True
     # 3. An earlier version was promoted, and some units are not deployed yet.

@@ -1,7 +1,7 @@
 """Build the transition commit and the report of a finished `nyl teardown`.
 
-They also include the results of dead runs. `ledger.takeover` lists the units that those runs `touched`. Among them, the
-`imported` units got a receipt, and the `recovered` units were left uncertain.
+Suppose that a reconcile died after it deployed `app`, and `nyl teardown --unit db` runs next. The commit and the report
+then list both the teardown of `db` and the imported result of `app`. `ledger.takeover` describes such imports.
 """
 
 from collections.abc import Iterator, Mapping
@@ -17,7 +17,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.audit import audit_details
 from nyl.engine.execution.records import RunFacts
-from nyl.engine.execution.run_rows import imported_row, why_not_started
+from nyl.engine.execution.run_rows import dead_run_row, why_not_started
 from nyl.engine.execution.unit_warnings import condition_warnings
 from nyl.engine.model.results import EnvironmentReport, Result, UnitReport
 from nyl.engine.removal.deletions import Deletions
@@ -46,6 +46,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     """The result of each unit's removal, even if it needed no teardown or could not start."""
     named: frozenset[str]
     requested: TeardownRequested
+    """Who requested the teardown, and why."""
     details: Mapping[str, object] = {}
     """More fields for the commit's summary, such as `sourceOverride` if this teardown has --source."""
     rerun_command: CommandLine | None = None
@@ -75,13 +76,13 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     @property
     def unit_kinds(self) -> Mapping[str, Kind]:
-        """Each recorded unit's kind. The run needs it to record a hold that arrives during the transition commit."""
+        """Each recorded unit's kind. If someone holds a unit while the run ends, the run records its kind too."""
         desired = self.ledger.snapshot.desired
         return {name: (doc.unit.api_version, doc.unit.kind) for name, doc in desired.items()}
 
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Build the transition, which is empty if nothing changed."""
-        # A teardown reads no declarations, so a held unit that is not in the state gets a placeholder kind.
+        # Record the holds that were placed during the run. A teardown reads no declarations, so it knows no kinds.
         self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, kinds={}))
         takeover = self.ledger.takeover
         body = summary(self.units, sorted(takeover.recovered), sorted(takeover.imported), self._summary_details)
@@ -99,8 +100,8 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
             units=self.units,
             run=self.facts.run,
             source=self.facts.source_commit,
-            imported=tuple(sorted(takeover.imported)),
-            recovered=tuple(sorted(takeover.recovered)),
+            imported=tuple(sorted(takeover.imported)),  # the units that got a receipt from a dead run
+            recovered=tuple(sorted(takeover.recovered)),  # those that it left uncertain
             details=self._summary_details,
             diagnostics=(*self._warnings(), *extra),
             redeploy=self.redeploy,
@@ -119,17 +120,14 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     def _environment_record(self) -> EnvironmentRecord | None:
         """Return the environment's new record, or None to keep the stored one."""
-        # If a dead reconcile was imported, the record gets that run's source commit.
-        with_imported_commit = imported_record(self.ledger, self.override)
-        record = with_imported_commit or self.ledger.snapshot.environment_record
-        # Only an incarnation has a `uid`. A unit that was held before it ever ran has a document without one.
+        # If a dead reconcile of another commit was imported, the record gets that source commit.
+        updated = imported_record(self.ledger, self.override)
+        latest = updated or self.ledger.snapshot.environment_record
+        # A unit that is in the state only for its hold has no `uid`, and no resources.
         is_fully_torn_down = not any(document.unit.uid for document in self.ledger.recorded.values())
-        if is_fully_torn_down and record is not None and record.former_units:
-            # `former_units` lists the units that were removed without a teardown, so that deploying an older commit can
-            # restore their receipts. Now they must run again instead. Keep those that moved to another environment.
-            moved = tuple(former for former in record.former_units if former.moved_to)
-            return replace(record, former_units=moved)
-        return with_imported_commit
+        if is_fully_torn_down and latest is not None and latest.former_units:
+            return _without_restorable_units(latest)
+        return updated
 
     @cached_property
     def _summary_details(self) -> dict[str, object]:
@@ -139,7 +137,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         if held_requests:
             details["teardownRequested"] = held_requests
         details.update(self.details)
-        details.update(describe_breaks(takeover.breaks))
+        details.update(describe_breaks(takeover.breaks))  # the leases that `nyl lease break` ended
         details.update(audit_details(self.facts, self.outcome.ended, takeover.approvals))
         details.update(self.deletions.details)
         if self.ledger.holds:
@@ -165,15 +163,26 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         kind = document.unit.kind if document else ""
         observed = ledger.observed_of(name)
         if name in ledger.dropped:  # its records are deleted, so there is no receipt to report
-            report = imported_row(name, kind, observed, otherwise=Result.REMOVED, imported=False)
+            report = dead_run_row(name, kind, observed, fallback=Result.REMOVED, has_new_receipt=False)
         else:
             has_receipt = observed is not None and observed.receipt is not None
-            is_imported = has_receipt and name in ledger.takeover.imported
+            has_new_receipt = has_receipt and name in ledger.takeover.imported
             # The fallback is for a unit that the dead run left with neither a condition nor a new receipt.
-            report = imported_row(name, kind, observed, otherwise=Result.PENDING_TEARDOWN, imported=is_imported)
+            report = dead_run_row(
+                name, kind, observed, fallback=Result.PENDING_TEARDOWN, has_new_receipt=has_new_receipt
+            )
         if report.verdict is Result.FAILED:
             return report
         return replace(report, category=None, retryable=None)  # These fields describe only a failure.
+
+
+def _without_restorable_units(record: EnvironmentRecord) -> EnvironmentRecord:
+    """Forget the units that were removed without a teardown, except those that moved to another environment.
+
+    Suppose that the script `seed` was removed, and an older commit declares it again. nyl normally restores its receipt
+    from `former_units`. After all other units have been torn down, `seed` must run again instead.
+    """
+    return replace(record, former_units=tuple(former for former in record.former_units if former.moved_to))
 
 
 def _ok_if_held(unit: UnitReport) -> UnitReport:

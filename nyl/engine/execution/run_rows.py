@@ -140,15 +140,15 @@ def _with_dead_run_result(row: UnitReport, status: DecisionStatus, ledger: Ledge
     return replace(row, detail=condition.reason, stop=unit_reports.condition_stop(condition, recovers=True))
 
 
-def imported_row(
-    name: str, kind: str, observed: ObservedUnit | None, otherwise: Result, *, imported: bool
+def dead_run_row(
+    name: str, kind: str, observed: ObservedUnit | None, fallback: Result, *, has_new_receipt: bool
 ) -> UnitReport:
     """Report a unit that a dead run changed and that did not run again.
 
-    `imported` says that the unit's receipt comes from the dead run. `otherwise` is the verdict for a unit with neither
-    such a receipt nor a condition, such as PENDING_TEARDOWN.
+    `has_new_receipt` says that the unit's receipt comes from the dead run. `fallback` is the verdict for a unit with
+    neither such a receipt nor a condition, such as PENDING_TEARDOWN.
     """
-    result = _dead_run_verdict(observed, imported=imported) or otherwise
+    result = _dead_run_verdict(observed, imported=has_new_receipt) or fallback
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
     if condition is not None:
@@ -162,7 +162,7 @@ def imported_row(
             run=condition.run,
             stop=unit_reports.condition_stop(condition, recovers=False),  # the unit's recovery policy is not known here
         )
-    if imported and receipt is not None:
+    if has_new_receipt and receipt is not None:
         return UnitReport(name, kind, result, execution_key=receipt.execution_key, run=receipt.run)
     return UnitReport(name, kind, result)
 

@@ -118,7 +118,7 @@ class _BaseWarnings:
         """
         prepared = self._environment_at_base(environment)
         section = self._sections[environment]
-        if prepared is None or section.is_new:
+        if prepared is None or section.is_uninitialized:
             return ()
         with suppress(NylError):
             snapshot = self._invocation.states.store(prepared.environment).read(cached=True)

@@ -75,7 +75,7 @@ def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: s
     has_own_work = any(_has_work(row) and not row.on_base for row in section.units)
     # A reconcile records an edited spec even if no unit runs, which the plan reports as `state_changes`. A new
     # environment has no state to compare with, so an edit cannot be ruled out that way.
-    may_change_state = section.state_changes or section.is_new
+    may_change_state = section.state_changes or section.is_uninitialized
     if has_own_work or not may_change_state:
         return section
     name = section.environment
@@ -106,7 +106,7 @@ class _Comparison:
         self._prepare = prepare
         # The commit is None if the environment failed to plan. It then has no units to compare.
         self._planned_commits = {section.environment: section.source for section in report.environments}
-        self._stateless = {section.environment for section in report.environments if section.is_new}
+        self._stateless = {section.environment for section in report.environments if section.is_uninitialized}
         deployed_by_merge = [section for section in report.environments if not section.awaits_promotion]
         self._rows_with_work = {
             UnitAddress(row.unit, section.environment): row

@@ -25,7 +25,6 @@ from nyl.core.sentences import CommandLine, preview_command
 from nyl.core.structs import replace
 from nyl.engine.commands.teardown import TeardownRun
 from nyl.engine.commands.teardown_conclusion import TeardownConclusion
-from nyl.engine.execution.agenda import Agenda
 from nyl.engine.execution.executor import UnitExecutor
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.activity import PreviewReport
@@ -41,7 +40,7 @@ from nyl.engine.previews.clone_refs import forget_other_previews, forget_preview
 from nyl.engine.previews.corrections import corrections_at
 from nyl.engine.previews.leftovers import late_run_warnings, leftover_warnings
 from nyl.engine.previews.records import combined, write_record
-from nyl.engine.removal.teardowns import lifecycle_work
+from nyl.engine.removal.teardowns import Teardowns, lifecycle_work
 from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.attempts import attempts_of, for_teardown, with_teardown_copy, without_attempts
@@ -178,7 +177,7 @@ class _Removal(TeardownRun):
     def _conclude(self) -> TeardownConclusion:
         return replace(super()._conclude(), rerun_command=self._continuation)
 
-    def _teardowns(self) -> Iterator[Agenda]:
+    def _teardowns(self) -> Iterator[Teardowns]:
         """Request every unit's deletion, and yield the teardowns. Once they have run, collect the refusals."""
         ledger = self._ledger
         claims = self._lifecycle.claims
@@ -186,7 +185,7 @@ class _Removal(TeardownRun):
             ledger.desired[name] = self._marked_for_removal(ledger, name)
         teardowns = self._lifecycle.agenda(ledger)
         yield teardowns
-        self._lifecycle.report_doubtful_scripts()
+        self._lifecycle.report_incomplete_removals()
         teardowns.decide()  # also releases the units that need no teardown
         assert claims is not None
         refused = [
@@ -214,7 +213,7 @@ class _Removal(TeardownRun):
         failed_documents = attempts_of(document, observed).versions
         has_teardown = any(map(self._lifecycle.kinds.tears_down, (main_document, *failed_documents)))
         destroys = has_teardown and name not in self.refusals.releasable
-        return with_removal_request(document, self._intent.requested, destroys=destroys)
+        return with_removal_request(document, self._options.requested, destroys=destroys)
 
 
 def document_to_remove(recorded: DesiredUnit, observed: ObservedUnit | None, *, was_refused: bool) -> DesiredUnit:

@@ -39,7 +39,7 @@ _ACTIONS_BY_STATUS = {
     TeardownStatus.UNCERTAIN: Action.BLOCKED,
     TeardownStatus.HELD: Action.HELD,
     # `nyl teardown --all` gives this status to a unit with Retain that uses other units, and keeps its resources.
-    TeardownStatus.HAS_PRODUCERS: Action.RETAIN,
+    TeardownStatus.PROTECTS_PRODUCERS: Action.RETAIN,
 }
 
 

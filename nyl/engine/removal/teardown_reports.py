@@ -13,7 +13,7 @@ from nyl.core.masking import combined_masker
 from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended
-from nyl.engine.execution.run_rows import finished_row, imported_row, with_stopped_plan
+from nyl.engine.execution.run_rows import dead_run_row, finished_row, with_stopped_plan
 from nyl.engine.execution.unit_reports import condition_stop
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
@@ -27,13 +27,13 @@ from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Removed
 
 # A run's result for a unit whose teardown it did not start. Any other status means a pending or unfinished teardown.
-# `nyl teardown --all` gives HAS_PRODUCERS to a unit with Retain that uses other units, and keeps its resources.
+# `nyl teardown --all` gives PROTECTS_PRODUCERS to a unit with Retain that uses other units, and keeps its resources.
 _RESULTS_BY_STATUS = {
     TeardownStatus.FAILED: Result.FAILED,
     TeardownStatus.UNCERTAIN: Result.UNCERTAIN,
     TeardownStatus.HELD: Result.HELD,
     TeardownStatus.RETAIN: Result.RETAINED,
-    TeardownStatus.HAS_PRODUCERS: Result.RETAINED,
+    TeardownStatus.PROTECTS_PRODUCERS: Result.RETAINED,
     TeardownStatus.RELEASE: Result.RELEASED,
 }
 # The same for `nyl status`. That command releases nothing, so RELEASE is still pending.
@@ -42,7 +42,7 @@ _STATES_BY_STATUS = {
     TeardownStatus.UNCERTAIN: UnitState.UNCERTAIN,
     TeardownStatus.HELD: UnitState.HELD,
     TeardownStatus.RETAIN: UnitState.RETAINED,
-    TeardownStatus.HAS_PRODUCERS: UnitState.RETAINED,
+    TeardownStatus.PROTECTS_PRODUCERS: UnitState.RETAINED,
     TeardownStatus.RELEASE: UnitState.PENDING_TEARDOWN,
 }
 _NO_OPTIONS = NeededOptions()  # A plain reconcile is enough.
@@ -125,7 +125,7 @@ def _dead_run_row(deletions: Deletions, name: str) -> UnitReport:
     document = deletions.ledger.desired_of(name)  # None if the dead run tore the unit down
     fallback_verdict = _unfinished_result(document) if document else Result.REMOVED
     has_imported_receipt = name in deletions.ledger.takeover.imported
-    row = imported_row(name, deletions.kind_of(name), observed, fallback_verdict, imported=has_imported_receipt)
+    row = dead_run_row(name, deletions.kind_of(name), observed, fallback_verdict, has_new_receipt=has_imported_receipt)
     if document is None and row.verdict is not Result.IMPORTED:
         row = replace(row, verdict=Result.REMOVED)  # `observed` may have a failure from before the teardown
     return replace(row, run=deletions.run_of(name))

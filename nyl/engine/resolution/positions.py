@@ -47,7 +47,7 @@ class SourceAncestry(Struct, frozen=True):
         return remote.current_tips(remote.default_pattern)
 
 
-def read_position(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> SourcePosition:
+def read_source_position(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> SourcePosition:
     """Return the recorded position, advanced by any interrupted runs, such as a cancelled rollback."""
     # A preview's commit is always chosen, and no merge deploys it.
     if environment.is_preview:
@@ -72,7 +72,7 @@ def read_position(workspace: Workspace, environment: Environment, snapshot: Stat
 def deployed_version(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> DeployedVersion:
     """Return the facts for a caution. A failed fetch raises no error, because it must not hide the report."""
     try:
-        override = read_position(workspace, environment, snapshot).override
+        override = read_source_position(workspace, environment, snapshot).override
     except NylError:
         override = snapshot.override
     promotion = snapshot.promotions.get(environment.source.promotion_path or "")

@@ -31,7 +31,7 @@ from nyl.state.model.documents import (
 
 _REJECTED = (
     TeardownStatus.HAS_DEPENDENTS,  # A unit that stays depends on it.
-    TeardownStatus.HAS_PRODUCERS,  # It is to keep its resources, but must stay in the state to protect its producers.
+    TeardownStatus.PROTECTS_PRODUCERS,  # It keeps its resources, but stays in the state to protect its producers.
     TeardownStatus.UNREADY,  # Its teardown would be incomplete.
     TeardownStatus.BROKEN,  # It has an error, such as a missing driver.
 )

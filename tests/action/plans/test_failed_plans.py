@@ -10,10 +10,10 @@ MERGE = {"NYL_ACTION_ENVIRONMENT": "prod", "NYL_ACTION_RUN_STAGES": '[["prod"]]'
 PENDING_WARNING = {"on_base": True, "severity": Severity.WARNING}
 
 
-def fix(environ, *, code=Code.PLAN_FAILED, severity=Severity.ERROR, is_new=False, **row):
+def fix(environ, *, code=Code.PLAN_FAILED, severity=Severity.ERROR, is_uninitialized=False, **row):
     problem = Diagnostic(code, "Broken.", "repair it", severity, "prod", "a")
     units = (UnitReport("a", "Command", Action.EXECUTE, **row),)
-    section = EnvironmentReport("prod", units, diagnostics=(problem,), is_new=is_new)
+    section = EnvironmentReport("prod", units, diagnostics=(problem,), is_uninitialized=is_uninitialized)
     return with_hold_offers(Report(ReportKind.PLAN, (section,)), environ).all_diagnostics[0].fix
 
 
@@ -26,7 +26,7 @@ def test_merged_work_that_fails_the_step_gets_a_hold(environ, facts):
     ("environ", "facts"),
     [
         (CHECK, {}),
-        (CHECK, {"on_base": True, "is_new": True}),
+        (CHECK, {"on_base": True, "is_uninitialized": True}),
         (CHECK, PENDING_WARNING | {"may_run": True}),
         (CHECK | {"NYL_WITHHELD_VARIABLES": "*"}, PENDING_WARNING),
         (MERGE, {"severity": Severity.WARNING}),

@@ -147,7 +147,7 @@ def test_a_unit_that_waits_for_a_rejected_unit_is_rejected_with_it() -> None:
         "later": TeardownDecision(TeardownStatus.WAITING, others=("site",)),
         "twin": TeardownDecision(TeardownStatus.UNREQUESTED),
         "twin's producer": TeardownDecision(TeardownStatus.BEHIND, others=("twin",)),
-        "retained": TeardownDecision(TeardownStatus.HAS_PRODUCERS),
+        "retained": TeardownDecision(TeardownStatus.PROTECTS_PRODUCERS),
         "denied": TeardownDecision(TeardownStatus.READY),
     }
     assert decisions.keys() - rejected_teardowns(decisions, ["denied"]) == {"free", "later", "twin"}
