@@ -14,6 +14,7 @@ from nyl.engine.execution.owner_index import OwnerIndex
 from nyl.engine.rules import claim_conflicts
 from nyl.engine.rules import claims as rules
 from nyl.engine.rules.claims import Claimant, ClaimIndex
+from nyl.engine.rules.successors import successor_error, unknown_claims_error, unproven_units
 from nyl.state.model.documents import Claims, DesiredUnit
 
 FindClaims = Callable[[Claimant], Claims | str]
@@ -62,15 +63,15 @@ class SuccessorCheck:
         owners = self._owners.all()
         # 1. A new unit has not run yet, and has the same name or source, or claims that are unknown or were refused.
         not_ruled_out = [other for other in declared if other.declaration not in self._ruled_out]
-        if error := claim_conflicts.successor_error(unit, declared_at_last_run, not_ruled_out, owners):
+        if error := successor_error(unit, declared_at_last_run, not_ruled_out, owners):
             return error
         # 2. The claims of a possible successor could not be read.
-        for new in claim_conflicts.unproven_units(unit, declared_at_last_run, declared, owners):
+        for new in unproven_units(unit, declared_at_last_run, declared, owners):
             if new.environment != unit.environment:
                 continue  # This job is not expected to have another environment's credentials.
             claims_or_reason = self._claims_or_reason.get(new.declaration)
             if isinstance(claims_or_reason, str):
-                return claim_conflicts.unknown_claims_error(unit, new, claims_or_reason)
+                return unknown_claims_error(unit, new, claims_or_reason)
         # 3. A new unit's driver reported one of the leaving unit's resources.
         return claim_conflicts.teardown_error(unit, rules.established(unit.claims), self.with_read_claims(declared))
 
@@ -88,4 +89,4 @@ class SuccessorCheck:
         # Leave out the units that only HEAD declares. Reading their claims would run their code, which this environment
         # does not trust yet.
         declared = self._declared.at(source_commit)
-        return claim_conflicts.unproven_units(unit, declared_at_last_run, declared.values(), self._owners.all())
+        return unproven_units(unit, declared_at_last_run, declared.values(), self._owners.all())

@@ -112,6 +112,7 @@ def _receipt_status(name: str, resolution: Resolution, ledger: Ledger) -> str:
 
 def _status_attestations(unit: CheckedUnit, ledger: Ledger) -> tuple[AttestationReport, ...]:
     """Return the attestations that a unit declares or, without any, those that its driver has reported."""
-    declared = declared_attestation_reports(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
+    attestations = ledger.attestations.document_of(unit.name)
+    declared = declared_attestation_reports(unit.rendered.spec, attestations, unit.rendered.kind)
     reports = declared or undeclared_reports(ledger.observed_of(unit.name), ledger.snapshot)
     return tuple(replace(report, needs_approval=needs_approval_to_rerun(unit)) for report in reports)

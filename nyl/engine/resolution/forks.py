@@ -72,7 +72,7 @@ class Forks:
         if fork.relation is Relation.UNKNOWN:
             return None
         if fork.relation is Relation.DIVERGED:
-            return not self._source_changed_or_caught_up(unit, recorded, fork.bases)
+            return self._is_older_in_hotfix(unit, recorded, fork.bases)
         return fork.relation is Relation.OLDER
 
     def is_diverged(self, recorded: str) -> bool:
@@ -88,21 +88,20 @@ class Forks:
         has_removed = partial(self._source_removed, document, fork.bases)
         return keeps_unit(fork.relation, has_removed, is_forward_only=is_forward_only)
 
-    def removes(self, document: DesiredUnit, spared_since: str) -> bool:
+    def removes(self, document: DesiredUnit, recorded: str) -> bool:
         """Return whether the source commit removes a unit that an earlier run kept because of `keeps`.
 
-        `spared_since` is the recorded commit that declared the unit. The source commit removes the unit if it contains
-        that commit, or if it has diverged and its own side removed the unit.
+        It does if it contains `recorded`, which declared the unit, or if it has diverged and its side removed the unit.
         """
-        fork = self._fork(spared_since)
+        fork = self._fork(recorded)
         return removes_spared_unit(fork.relation, partial(self._source_removed, document, fork.bases))
 
     def adds_again(self, former: FormerUnit) -> bool:
-        """Return whether the source has added a unit again that was released, or moved to another environment.
+        """Return whether the source declares a unit again on purpose, after the unit has left the environment.
 
-        Call it for a unit that the source declares, so that any change on the source's side means an addition.
+        Suppose that `main` removed `db`. A hotfix that branched off earlier still declares `db`, but has not added it.
         """
-        fork = self._fork(former.removed_at)
+        fork = self._fork(former.removed_at)  # the source commit that removed it
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
         return self._source_added_or_removed(former.unit, former.names, fork.bases)
@@ -129,12 +128,12 @@ class Forks:
         return _Fork(Relation.UNKNOWN)
 
     def _fetch_and_compare(self, source: str, recorded: str) -> _Fork:
-        """Relate two commits, and fetch as much of their history as that takes."""
         remote = SourceRemote(self._workspace).refs
+        # This searches all branches and tags, and no further `refs`. It returns None if the history is unavailable.
         source_precedes = partial(precedes, self._workspace.repository, remote, source, refs=())
-        is_source_older = source_precedes(recorded)  # None if the history is unavailable
-        # A shallow clone may have lacked `recorded`, and so not seen that it is from --worktree. Checking that only now
-        # usually saves a fetch: if `precedes` has found parents of the commit, it is an ordinary one.
+        is_source_older = source_precedes(recorded)
+        # If --worktree made `recorded` on top of `a1`, compare `a1` instead. A shallow clone may need a fetch to see
+        # that. This step comes second, because the search above usually makes that fetch unnecessary.
         checked_out = self._store.access.base_commit(recorded, fetch=True)
         if checked_out != recorded:
             recorded = checked_out
@@ -151,44 +150,45 @@ class Forks:
     def _fetch_files(self, commit: str) -> None:
         SourceRemote(self._workspace).has_commit(commit)  # This fetches the commit if it is missing.
 
-    def _source_changed_or_caught_up(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
-        """Return whether the source's side changed a unit, or already has the changes of the recorded side."""
-        if not bases:  # There is no merge base to compare with, so the unit counts as changed.
-            return True
+    def _is_older_in_hotfix(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
+        if not bases:  # There is no merge base to compare with, so the unit counts as changed by the hotfix.
+            return False
         base_versions = [self._version_at(unit, base) for base in bases]
         if has_own_change(self._versions.version(unit, self._source_commit), base_versions):
-            return True
-        return all(self._source_has_recorded_changes(unit, recorded, base) for base in bases)
-
-    def _source_has_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
-        """Return whether the source has the recorded side's changes to a unit, as after a squash merge."""
-        versions = self._versions
-        # The recorded commit may be from --worktree, and exist only in the state repository.
-        if self._workspace.objects.resolve(recorded) is None:
             return False
+        return any(self._lacks_recorded_changes(unit, recorded, base) for base in bases)
+
+    def _lacks_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
+        """Return whether the source lacks a change that was made to a unit between `base` and `recorded`.
+
+        Contents are compared, because after a squash merge, the source has the changes without their commits.
+        """
+        versions = self._versions
+        # If the recorded unit cannot be read, nothing shows that the source has its changes. For example, a commit from
+        # --worktree may exist only in the state repository.
+        if self._workspace.objects.resolve(recorded) is None:
+            return True
         recorded_name = self._name_at(unit, recorded)
         unit_and_producers = versions.with_producers(recorded_name, recorded)
-        # The recorded unit cannot be read, so nothing shows that the source has its changes.
         if not unit_and_producers:
-            return False
+            return True
 
-        def has_changes(read: Callable[[str], UnitVersion]) -> bool:
-            return not missing_changes(before=read(base), after=read(recorded), other=read(self._source_commit))
+        def lacks_changes_to(content_at: Callable[[str], UnitVersion]) -> bool:
+            return bool(missing_changes(content_at(base), content_at(recorded), other=content_at(self._source_commit)))
 
-        # A unit with undeclared inputs, such as a `fingerprint` command, may read any file. Compare all files then.
+        # If a unit has undeclared inputs, such as a `fingerprint` command, compare all files, because it may read any.
         if any(versions.has_undeclared_inputs(each, recorded) for each in unit_and_producers):
-            return has_changes(versions.whole_tree)
-        if not has_changes(partial(self._version_at, unit)):
-            return False
+            return lacks_changes_to(versions.whole_tree)
+        if lacks_changes_to(partial(self._version_at, unit)):
+            return True
         # The changes of its producers count too, because a migration may be in an image that another unit builds.
         producers = unit_and_producers - {recorded_name}
-        return all(has_changes(partial(versions.version, producer)) for producer in producers)
+        return any(lacks_changes_to(partial(versions.version, producer)) for producer in producers)
 
     def _version_at(self, unit: str, commit: str) -> UnitVersion:
         return self._versions.version(self._name_at(unit, commit), commit)
 
     def _name_at(self, unit: str, commit: str) -> str:
-        """Return the name that a unit of the source has in a commit."""
         document = self._ledger.desired_of(unit)
         if document is None:
             return unit
@@ -199,7 +199,6 @@ class Forks:
         return self._source_added_or_removed(document.unit, (document.unit.name, *former_names(document)), bases)
 
     def _source_added_or_removed(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
-        """Return whether the source's side added, removed or disabled a unit, under any of its `names`."""
         history = DeclarationHistory(self._workspace, self._environment)
-        tip = self._tip_for_history or self._source_commit
+        tip = self._tip_for_history or self._source_commit  # The two commits differ only with --worktree.
         return history.changes_ownership(unit, frozenset(names), self._source_commit, tip, bases)

@@ -61,8 +61,8 @@ def hotfix_loss_warnings(
 
     Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
     """
-    # A rollback to commit A records a pause whose `restored_commit` and `current_commit` are both A. Any later
-    # hotfix changes `current_commit`. So does deploying only some units, which therefore gets the warning too.
+    # A rollback to commit A records a pause whose `restored_commit` and `current_commit` are both A. They differ after
+    # a later hotfix. They also differ after a rollback with --unit, because no commit is then current for all units.
     pause = snapshot.pause
     is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
     if is_at_rollback:
@@ -107,7 +107,6 @@ def _describe_loss(prepared: PreparedEnvironment, desired: DesiredUnit, recorded
 
 
 def _renamed_to(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_units: Collection[str]) -> str | None:
-    """Return the new unit in the source that shares a current or former name with a recorded unit, if any."""
     known_names = {desired.unit.name, *former_names(desired)}
     for name, unit in prepared.units.items():
         is_new = name not in recorded_units

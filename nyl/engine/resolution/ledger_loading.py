@@ -2,7 +2,10 @@
 
 Suppose that a run is killed after it has deployed `db`. The receipt is on its run ref, but not in the state, so the
 next run must import it or would deploy `db` again. The inputs of `db` may have changed since. The receipt therefore
-waits in `ledger.takeover` until the resolver has computed the unit's current execution key.
+waits in `ledger.takeover`, with the other results to import, until the run has computed the current execution key.
+
+A unit can have three names. The dead run called it `sql`, the state has since renamed it to `db`, and the source commit
+renames it to `postgres`. Its results are first translated to the *stored* name, `db`, and then to the *new* one.
 
 A `RunRef` has facts about the run (`record`), and by unit, its start records (`desired`) and results (`checkpoints`).
 """
@@ -52,72 +55,71 @@ def load_ledger(
         if not (skips_invalid_renames and is_invalid_rename):
             raise
         renames = {}
-    # `overlay` applies the renames, so `ledger.snapshot` has the new names, while `snapshot` keeps the stored ones.
-    ledger = replace(ledger_of(store, snapshot), renames=renames).overlay(snapshot)
+    ledger = replace(ledger_of(store, snapshot), renames=renames)
+    ledger = ledger.overlay(snapshot)  # `ledger.snapshot` now has the new names.
     # `nyl hold` sends its hold to the run that has the lease, and that run may have died before recording it.
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):
         return ledger
 
-    # The runs use the stored names too. If `units` rename `db` to `postgres`, a result for `db` must follow.
-    renaming = Renaming(snapshot.environment, renames)
+    to_new_names = Renaming(snapshot.environment, renames)
     # A dead run's result must not overwrite one that a later run recorded.
     superseded_units: dict[str, frozenset[str]] = {}
     for run, ref in runs.items():
-        superseded_units[run] = frozenset(map(renaming.name, _units_with_newer_result(store, snapshot, ref)))
-    renamed_runs = {run: renaming.rename_run(ref) for run, ref in runs.items()}
+        superseded_units[run] = frozenset(map(to_new_names.name, _units_with_newer_result(store, snapshot, ref)))
+    renamed_runs = {run: to_new_names.rename_run(ref) for run, ref in runs.items()}
     ledger.takeover = take_over(ledger.snapshot, renamed_runs, breaks, superseded_units, now)
     import_without_keys(ledger, units)
     return ledger
 
 
 def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
-    """Return the dead runs, oldest first. If a run calls a unit `sql` that is stored as `db`, its results get `db`."""
+    """Return the dead runs, oldest first, with the stored names of their units."""
     dead = importable_runs(snapshot, now)
     for ref in dead.values():
         store.check_own(snapshot, ref)  # The results of another state's run describe other resources.
-    oldest_first = {run: _without_results_of_removed_preview(dead[run], snapshot) for run in sort_runs(dead)}
+    oldest_first = {}
+    for run in sort_runs(dead):
+        # If the run is older than the state, it belongs to a preview that was removed and then created again.
+        is_of_removed_preview = predates(dead[run].record, snapshot.record)
+        oldest_first[run] = _as_interrupted(dead[run], snapshot) if is_of_removed_preview else dead[run]
     return with_stored_names(oldest_first, snapshot)
 
 
-def _without_results_of_removed_preview(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
-    """Drop a run's results if its preview has since been removed and created again. Return any other run unchanged.
+def _as_interrupted(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
+    """Drop the results of a removed preview's run, so that the units that it executed count as uncertain.
 
-    Only the start records remain, so the units count as uncertain: the removal may have deleted their resources, or the
-    run may have created them afterwards. Teardowns, and units that the new preview already records, are left out.
+    The removal may have deleted their resources, or the run may have created them afterwards.
     """
-    is_of_removed_preview = predates(ref.record, snapshot.record)
-    if not is_of_removed_preview:
-        return ref
+    # Skip a unit that the new preview already records, and a teardown, which has created nothing.
     start_records = {
         name: document
         for name, document in ref.desired.items()
         if name not in snapshot.desired and not document.deletion
     }
     executing = {name: document.execution_key for name, document in start_records.items()}
+    # The commit of the state that the run read, and its approvals, belong to the removed preview.
     record = replace(ref.record, executing=executing, read_observed=None, approvals={})
     return RunRef(ref.commit, record, start_records)
 
 
 def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset[str]:
-    """Return the dead run's units for which the state has a more recent result."""
     units = ref.checkpoints.keys() | ref.record.executing.keys()
-    # `read_observed` is the commit of the observed state that the run read. Without it, any result may be newer.
-    if ref.record.read_observed is None:
+    commit_read_by_run = ref.record.read_observed
+    if commit_read_by_run is None:  # Without that commit of the state, any result may be newer.
         return frozenset(units & snapshot.observed.keys())
-    return frozenset(units & store.results_since(snapshot, ref.record.read_observed, [ref]))
+    return frozenset(units & store.results_since(snapshot, commit_read_by_run, [ref]))
 
 
 def import_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> None:
     """Import the results of dead runs that will not be compared with a current execution key."""
-    takeover = ledger.takeover
     # A teardown or an interrupted execution, for example, needs no key.
-    for name in takeover.importable_without_key:
+    for name in ledger.takeover.importable_without_key:
         ledger.import_result(name, key=None)
     # The other results need a key. There will be none if the unit is not among `units`, or has changed its kind.
-    for name in takeover.pending:
+    for name in ledger.takeover.pending:
         unit = units.get(name)
-        started_kind = takeover.started_kind(name)
+        started_kind = ledger.takeover.started_kind(name)
         declared_kind = (unit.rendered.api_version, unit.rendered.kind) if unit else None
         has_changed_kind = started_kind is not None and started_kind != declared_kind
         if unit is None or has_changed_kind:

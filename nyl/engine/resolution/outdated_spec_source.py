@@ -1,8 +1,8 @@
 """Stop a late job whose checkout has an outdated `spec.source`.
 
-An Environment can *pin* a version with `spec.source.commit`. Suppose that commit 1 on `main` pins version 5, and commit
-2 rolls back by pinning version 4. The late job of commit 1 would deploy version 5 again. Comparing the two versions
-would miss that, because 5 contains 4. `check_spec_source` therefore reads `spec.source` at the tip of `main` too.
+An Environment can *pin* the commit to deploy, with `spec.source.commit` or with a promotion path. Suppose that commit 1
+on `main` pins `v5`, and commit 2 rolls back by pinning `v4`. The late job of commit 1 would deploy `v5` again. That
+looks like an upgrade from `v4`, so `check_spec_source` reads `spec.source` at the tip of `main` too.
 """
 
 from collections.abc import Iterator, Mapping
@@ -18,14 +18,55 @@ from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import EnvironmentSource
 
 
-class CheckoutSource(Struct, frozen=True):
-    """An environment's `spec.source` as the checkout has `declared` it. `promoted` maps promotion paths to commits."""
+def check_spec_source(spec_source: "SpecSourceHistory", comparison: Comparison) -> Diagnostic | None:
+    """Raise NYL-SOURCE-SUPERSEDED if a branch has a newer `spec.source`, and the job would undo its deployment.
+
+    `comparison` has the job's source `commit` (`v5`) and the `deployed` one (`v4`). Returns a warning if the deployed
+    commit's history is needed, but is unavailable.
+    """
+    deployed = comparison.deployed
+    # Searching the branches may fetch, so most runs skip it.
+    if deployed.commit == comparison.commit or not _may_undo_newer_spec_source(spec_source, comparison):
+        return None
+    warning = None
+    for ref, tip, newer_pin in spec_source.newer_on_branches(as_of=deployed.state_commit):
+        if newer_pin == deployed.commit:
+            raise _outdated_error(comparison, ref, tip, deployed.commit)
+        ancestry = comparison.ancestry  # This fetches the deployed commit's history.
+        deployed_base = ancestry.commit  # the deployed commit, or after --worktree, the one that was checked out
+        if ancestry.is_source_older or newer_pin == deployed_base:
+            raise _outdated_error(comparison, ref, tip, deployed_base)
+        if ancestry.is_unavailable:
+            warning = comparison.missing_history_warning()
+    return warning
+
+
+def _may_undo_newer_spec_source(spec_source: "SpecSourceHistory", comparison: Comparison) -> bool:
+    # If the checkout pins a commit, a newer pin may have gone in either direction, as from `v5` to `v4`.
+    if spec_source.declared.commit:
+        return True
+    # If it follows a branch or tag that lacks the deployed commit, a newer `spec.source` may follow another one.
+    if spec_source.declared.revision and not comparison.contains_deployed:
+        return True
+    # The default branch may have pinned the deployed commit since. This checkout lacks the pin, and would undo it.
+    return spec_source.is_pinned_upstream(comparison.deployed.commit)
+
+
+def _outdated_error(comparison: Comparison, ref: str, tip: str, deployed_commit: str) -> NylError:
+    relation = f"comes from an outdated `spec.source` (see commit {tip[:12]}) and would replace"
+    return comparison.superseded_error(relation, deployed_commit, comparison.remote.update_step(ref, tip))
+
+
+class SpecSourceHistory(Struct, frozen=True):
+    """Reads an environment's `spec.source` at other commits, and compares it with the checkout's."""
 
     workspace: Workspace
     remote: SourceRemote
     environment: str
     declared: EnvironmentSource
-    promoted: Mapping[str, str]
+    """The checkout's `spec.source`."""
+    promoted_commits: Mapping[str, str]
+    """The commit that each promotion path pins."""
 
     def newer_on_branches(self, as_of: str | None) -> Iterator[tuple[str, str, str | None]]:
         """Yield `(ref, tip, pinned commit or None)` for each branch whose `spec.source` is newer than the checkout's.
@@ -44,7 +85,7 @@ class CheckoutSource(Struct, frozen=True):
                 newer = self._declared_at(tip)
                 if newer is None or newer == self.declared:
                     continue
-                # A checkout that edited the field itself differs from the branch on purpose, and is not outdated.
+                # If the checkout has left the field alone since the merge base, the difference is the branch's edit.
                 base = fetch_merge_base(self.remote.refs, head, tip) or head
                 if self._declared_at(base) == self.declared:
                     yield ref, tip, self._pinned_commit(newer)
@@ -61,7 +102,7 @@ class CheckoutSource(Struct, frozen=True):
 
     def _pinned_commit(self, source: EnvironmentSource) -> str | None:
         if source.promotion_path:
-            return self.promoted.get(source.promotion_path)
+            return self.promoted_commits.get(source.promotion_path)
         return source.commit
 
     def _declared_at(self, commit: str) -> EnvironmentSource | None:
@@ -70,38 +111,3 @@ class CheckoutSource(Struct, frozen=True):
                 if environment.name == self.environment:
                     return environment.source
         return None
-
-
-def check_spec_source(spec_source: CheckoutSource, comparison: Comparison) -> Diagnostic | None:
-    """Raise NYL-SOURCE-SUPERSEDED if a branch has a newer `spec.source`, and the job would undo its deployment.
-
-    Returns a warning if the deployed history is needed to decide that, but is unavailable.
-    """
-    deployed = comparison.deployed
-    # Searching the branches may fetch, so most runs skip it.
-    if deployed.commit == comparison.commit or not _may_undo_newer_value(spec_source, comparison):
-        return None
-    warning = None
-    for ref, tip, newer_pin in spec_source.newer_on_branches(as_of=deployed.desired):
-        if newer_pin == deployed.commit:
-            raise _outdated_error(comparison, ref, tip, deployed.commit)
-        ancestry = comparison.ancestry  # This fetches. If --worktree made the deployed commit, it has the base instead.
-        if ancestry.is_source_older or newer_pin == ancestry.commit:
-            raise _outdated_error(comparison, ref, tip, ancestry.commit)
-        if ancestry.is_unavailable:
-            warning = comparison.missing_history_warning()
-    return warning
-
-
-def _may_undo_newer_value(spec_source: CheckoutSource, comparison: Comparison) -> bool:
-    if spec_source.declared.commit:
-        return True
-    if spec_source.declared.revision and not comparison.contains_deployed:
-        return True
-    # The default branch may have pinned the deployed commit since. This checkout lacks the pin, and would undo it.
-    return spec_source.is_pinned_upstream(comparison.deployed.commit)
-
-
-def _outdated_error(comparison: Comparison, ref: str, tip: str, replaced: str) -> NylError:
-    relation = f"comes from an outdated `spec.source` (see commit {tip[:12]}) and would replace"
-    return comparison.superseded_error(relation, replaced, comparison.remote.update_step(ref, tip))

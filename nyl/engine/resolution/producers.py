@@ -1,18 +1,12 @@
 """Decide whether a consumer may read its producer's receipt, or explain why it must wait.
 
 Suppose that `app` reads an output of `net`. Looking up `net` gives a `ProducerReceipt`, whose `value` returns the
-output, or an `Unavailable` with the reason that `app` is blocked:
-
-| `net` is in | Looked up by | With |
-| --- | --- | --- |
-| The environment of `app` | `resolver.py` | `unreadable_producer`, if its status makes it unavailable |
-| Another environment | `foreign_producers.py` | `recorded_producer_receipt`, which sees only that environment's state |
-
-In both cases, `require_attestations` then withholds the receipt until the tests that `app` requires have passed. See
-docs/guide/outputs.md.
+output, or an `Unavailable` with the reason that `app` is blocked. `net` may be in another environment, of which only
+the state is known. The receipt is also withheld until the tests that `app` requires have passed.
 """
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 from msgspec import Struct
@@ -57,10 +51,7 @@ class ProducerReceipt(Struct, frozen=True):
     declared: tuple[str, ...] = ()
     """The names of the attestations that the producer declares, if it belongs to another environment."""
     upstream_runs: Mapping[str, str] = {}
-    """The run that last executed the producer and each of its dependencies, such as `{"shared/net": RUN}`.
-
-    `foreign_producers.py` fills this in. A new run of one of them outdates the consumer's own test results.
-    """
+    """The last run of the producer and its dependencies: `{"shared/net": RUN}`. A new one outdates `app`'s tests."""
     verifiable: bool = True
     """False if `nyl verify` does not repeat its tests."""
     needs_approval: bool = False
@@ -95,7 +86,7 @@ class Unavailable(Struct, frozen=True):
 
     reason: str
     warnings: tuple[Diagnostic, ...] = ()
-    """One per required attestation that has not passed, or one that prints the `fix`."""
+    """One per required attestation that has not passed. If `fix` is set, a single warning with that advice."""
 
     # The other fields describe a producer in another environment, such as `shared/net`. At most one flag is true.
     fix: str = ""
@@ -109,7 +100,7 @@ class Unavailable(Struct, frozen=True):
 
     @classmethod
     def in_same_environment(cls, producer: str, why: str) -> "Unavailable":
-        """Describe a producer that has yet to run. Reports merge such `Awaited` reasons into one list of producers."""
+        """Describe a producer that has yet to run. `Awaited` lets a report list several such producers together."""
         return cls(Clauses(Awaited(producer, why)))
 
     @property
@@ -129,7 +120,7 @@ class UpstreamOutcome(Struct, frozen=True):
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "UpstreamOutcome":
-        """Build the outcome of an environment that failed with an error."""
+        """Build the outcome in which no unit can be read."""
         return cls(failure=f"environment {environment} failed: {error.diagnostic.message}")
 
     def obstacle(self, unit: str) -> str | None:
@@ -218,9 +209,9 @@ def require_attestations(
     address: UnitAddress,
     producer: ProducerReceipt | Unavailable,
     *,
-    in_preview: bool,
+    producer_in_preview: bool,
 ) -> ProducerReceipt | Unavailable:
-    """Return `producer`, or why the consumer may not read its receipt yet. `in_preview` describes the producer."""
+    """Return `producer`, or why the consumer may not read its receipt yet."""
     requirements = [requirement for requirement in consumer.requirements if requirement.producer == address]
     if not requirements or isinstance(producer, Unavailable):
         return producer
@@ -230,14 +221,14 @@ def require_attestations(
     # An empty list would pass, and the consumer would run after a producer that nothing has tested.
     if not names:
         return Unavailable(f"{address} declares no attestations")
-    external = {name for requirement in requirements for name in requirement.external}
-    reports = document_reports(sorted(names), producer.attestations, external)
+    recorded_by_nyl_attest = {name for requirement in requirements for name in requirement.external}
+    reports = document_reports(sorted(names), producer.attestations, recorded_by_nyl_attest)
     unmet = [report for report in reports if report.status is not AttestationStatus.PASS]
     if not unmet:
         return producer
     unmet = [replace(each, verifiable=producer.verifiable, needs_approval=producer.needs_approval) for each in unmet]
-    warnings = tuple(_unmet_warning(environment, consumer, address, report, in_preview=in_preview) for report in unmet)
-    return Unavailable("; ".join(describe_unmet(report, address) for report in unmet), warnings)
+    warning_about = partial(_unmet_warning, environment, consumer, address, in_preview=producer_in_preview)
+    return Unavailable("; ".join(describe_unmet(report, address) for report in unmet), tuple(map(warning_about, unmet)))
 
 
 def _unmet_warning(

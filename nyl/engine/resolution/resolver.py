@@ -688,7 +688,7 @@ class Resolver:
             return None
         method = retest_method(spec, is_unattended=is_unattended, can_recheck=unit.can_recheck)
         attestations = self.ledger.attestations
-        dependency = outdating_dependency(spec, attestations.of(unit.name))
+        dependency = outdating_dependency(spec, attestations.document_of(unit.name))
         # `outdating_dependency` considers only tests that have a result. A recheck has no effects, so it is also due
         # for a test without a result. External attestations do not count, because only a person repeats those tests.
         if dependency is None and method is RetestMethod.RECHECK:
@@ -822,7 +822,7 @@ class Resolver:
         """Make a producer unavailable to a unit until the attestations that the unit requires have passed."""
         snapshot = self.ledger.snapshot
         in_preview = address.environment is None and snapshot.record.preview is not None
-        attested = require_attestations(snapshot.environment, unit, address, producer, in_preview=in_preview)
+        attested = require_attestations(snapshot.environment, unit, address, producer, producer_in_preview=in_preview)
         if attested is producer:
             return producer
         # A reconcile repeats this test itself, so the operator must not be told to record a pass.
@@ -843,7 +843,8 @@ class Resolver:
         # A held unit counts as readable, but may never have run.
         if receipt is None or provenance is None:
             return unreadable_producer(name, resolution.decision)
-        producer = ProducerReceipt(receipt, provenance, self.ledger.artifact, self.ledger.attestations.of(name))
+        attestations = self.ledger.attestations.document_of(name)
+        producer = ProducerReceipt(receipt, provenance, self.ledger.artifact, attestations)
         return producer.with_retest_options(self._units[name])
 
 

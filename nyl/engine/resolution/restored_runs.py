@@ -58,7 +58,6 @@ def restore_run(store: StateStore, saved: "SavedRun", identity: Identity) -> Non
 
 
 def _wrong_state_error(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:
-    """Return the error for a saved run whose results belong in another state, or None."""
     record = saved.run.record
     environment = snapshot.environment
     if record.environment != environment:
@@ -131,7 +130,7 @@ def _prepare_push(
     """
     run = saved_ref.record.run
     remote_ref = snapshot.runs.get(run)
-    # An import deletes the run ref. Until that has happened, the lease lists the run among its `recorded_runs`.
+    # An import first lists the run in the lease, and then deletes its run ref. If either has happened, it is imported.
     if remote_ref is None or run in recorded_runs(snapshot.lease, {run: remote_ref.commit}):
         new_ref = _late_results(store, saved_ref, snapshot)
     else:
@@ -166,14 +165,14 @@ def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot)
     Other results are dropped, so that an old file cannot bring back a unit that was removed since.
     """
     run = saved_ref.record.run
-    commit_read_by_run = saved_ref.record.read_observed
+    commit_read_by_run = saved_ref.record.read_observed  # a commit of the observed state
     saved_ref = with_stored_names({run: saved_ref}, snapshot)[run]  # a unit may have been renamed since
-    # If that commit of the observed state is unknown, any unit's observed document may have changed since.
+    # If the commit is unknown, any unit's observed document may have changed since.
     changed = store.changed_since(snapshot, commit_read_by_run) if commit_read_by_run else snapshot.observed.keys()
     checkpoints = {
         unit: checkpoint
         for unit, checkpoint in saved_ref.checkpoints.items()
-        if _is_result_needed(unit, saved_ref, snapshot, differs_from_read=unit in changed)
+        if _is_result_needed(unit, saved_ref, snapshot, changed_since_run=unit in changed)
     }
     already_kept = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
     if all(unit in already_kept for unit in checkpoints):
@@ -183,11 +182,8 @@ def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot)
     return RunRef(commit="", record=record, desired=start_records, checkpoints=checkpoints)  # not committed yet
 
 
-def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, differs_from_read: bool) -> bool:
-    """Return whether the state needs a unit's late result.
-
-    `differs_from_read` is whether the unit's observed document differs from the one that the saved run read.
-    """
+def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, changed_since_run: bool) -> bool:
+    """Return whether the state needs a late result. `changed_since_run` refers to the unit's observed document."""
     start_record = saved_ref.desired.get(unit)
     desired = snapshot.desired.get(unit)
     # If the unit was removed since, or created again with a new uid, the result describes other resources.
@@ -195,10 +191,11 @@ def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, 
         return False
     run = saved_ref.record.run
     saved_result = saved_ref.checkpoints[unit].observed
-    if differs_from_read:
+    # The import made `db` uncertain, which changed its document. The result is needed while `db` is still uncertain.
+    if changed_since_run:
         return _is_uncertain_about(snapshot.observed.get(unit), saved_result, run, start_record.execution_key)
-    # The import's uncertain condition is absent, for example because `nyl recover --retry` has cleared it.
-    # Only a success with the inputs that are desired now is of use then.
+    # If the document is again as the run read it, as after `nyl recover --retry`, only a success with the inputs that
+    # are desired now is of use.
     return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
 
 
@@ -221,8 +218,8 @@ def _merged_with_remote(saved_ref: RunRef, remote_ref: RunRef) -> RunRef | None:
     # A finished run's copy has all results. It only lacks any `nyl lease break` that was noted on the remote ref.
     if saved_ref.record.state is RunState.FINISHED:
         return replace(saved_ref, record=replace(saved_ref.record, breaks=remote_ref.record.breaks))
-    # The run may have continued after it saved this copy, so add only the results of units that the remote ref lists as
-    # executing. Skip one that also has a checkpoint there: it has started again, and the copy may have its old result.
+    # The run may have continued after it saved this copy, so add only the results that the remote ref still waits for.
+    # If `db` finished, pushed its checkpoint and started again, skip it, because the copy may have the first result.
     missing = {
         unit: checkpoint
         for unit, checkpoint in saved_ref.checkpoints.items()

@@ -4,11 +4,11 @@ Suppose that `main` has the commits 1 and 2, commit 2 is deployed, and a late jo
 is then *behind* its branch and lacks a deployed commit of it, so `check_rollback` stops the job. Other cases depend on
 what the environment follows:
 
-    The source commit is                      REVISION   PROTECTED_CHECKOUT        ANY_CHECKOUT
-    the tip of a rewritten branch             runs       runs                      runs
-    the tip after a force push back to 1      runs       stops, unless --source    runs
-                                                         had selected commit 2
-    commit 1 in a detached checkout           -          stops                     stops only in CI
+| The source commit is | A `spec.source.revision` | A protected checkout | Any checkout |
+| --- | --- | --- | --- |
+| The tip of a rewritten branch | Runs | Runs | Runs |
+| The tip after a force push back to 1 | Runs | Stops, unless --source had selected 2 | Runs |
+| Commit 1 in a detached checkout | - | Stops | Stops only in CI |
 """
 
 from enum import Enum, StrEnum, auto
@@ -80,7 +80,7 @@ def _protected_checkout_rollback(comparison: Comparison, branch: "_SourceBranch"
         return Rollback.UNKNOWN
     if comparison.ancestry.is_source_older:
         # After a feature branch was deployed with --source, `main` may replace it although `main` is its ancestor.
-        returns_from_override = comparison.deployed.may_be_override and branch.is_checked_out
+        returns_from_override = comparison.deployed.may_be_override and branch.is_at_branch
         if not returns_from_override:
             return Rollback.OLDER
     return _branch_rollback(comparison, branch)
@@ -91,19 +91,24 @@ def _any_checkout_rollback(comparison: Comparison, branch: "_SourceBranch") -> R
     # With --local, the known tips may be outdated, so warn about a missing history even if no tip is missing.
     if comparison.workspace.is_local and comparison.ancestry.is_unavailable:
         return Rollback.UNKNOWN
-    # A person who detached HEAD chose this commit, whereas a branch or a CI job can be outdated by accident.
-    if ci_run(comparison.workspace.environ) is None and branch.is_detached:
+    if not branch.is_detached:
+        return _branch_rollback(comparison, branch)
+    # If a person detached HEAD, they chose this commit, whereas a CI job can be outdated by accident.
+    if ci_run(comparison.workspace.environ) is None:
         return None
-    # This CI job is detached at a commit that is not a branch's tip, as in the rerun of an old job.
-    if not branch.is_checked_out:
+    return _detached_job_rollback(comparison, branch)
+
+
+def _detached_job_rollback(comparison: Comparison, branch: "_SourceBranch") -> Rollback | None:
+    # If the commit is no branch's tip, as in the rerun of an old job, reject only an ancestor of the deployed commit.
+    if not branch.is_at_branch:
         if comparison.ancestry.is_unavailable:
             return Rollback.UNKNOWN
         return Rollback.OLDER if comparison.ancestry.is_source_older else None
-    # A detached checkout is compared with the default branch. The tip of a feature branch may lack its commits.
-    if branch.is_detached and branch.missing_tips:
-        ancestry = comparison.ancestry
-        if not ancestry.is_unavailable and not ancestry.is_source_older:
-            return None
+    # A detached checkout is compared with the default branch. If it lacks that branch's tip, but is not older than the
+    # deployed commit, allow it, because it is then the tip of a feature branch.
+    if branch.missing_tips and not comparison.ancestry.is_unavailable and not comparison.ancestry.is_source_older:
+        return None
     return _branch_rollback(comparison, branch)
 
 
@@ -115,7 +120,10 @@ _ROLLBACK_RULES = {
 
 
 class _SourceBranch(Struct, frozen=True, dict=True):
-    """The source commit's branch: `revision`, a protected branch that contains the commit, or the checkout's branch."""
+    """The branch that the source commit should be up to date with.
+
+    It can have several tips: several protected branches may contain the commit, and --local also reads local refs.
+    """
 
     comparison: Comparison
     revision: str | None
@@ -132,33 +140,35 @@ class _SourceBranch(Struct, frozen=True, dict=True):
         return self.comparison.remote.checkout_branch is None
 
     @cached_property
-    def is_checked_out(self) -> bool:
+    def is_at_branch(self) -> bool:
         """Whether the checkout is on a branch, or detached at a branch's tip."""
-        comparison = self.comparison
-        return not self.is_detached or comparison.remote.is_branch_tip(comparison.commit, comparison.deployed.desired)
+        return not self.is_detached or self.comparison.remote.is_branch_tip(self.comparison.commit, self._as_of)
 
     @cached_property
     def missing_tips(self) -> dict[str, str]:
         """The branch's tips that the source commit lacks, with their refs, such as `{commit 2: "refs/heads/main"}`."""
         return {tip: ref for tip, ref in self._fetch_tips().items() if not self.comparison.source_contains(tip)}
 
+    @property
+    def _as_of(self) -> str | None:
+        """The commit of nyl's state that the run has read. A tip that was fetched before that read is fetched again."""
+        return self.comparison.deployed.state_commit
+
     def _fetch_tips(self) -> dict[str, str]:
-        """Map the branch's tips to their refs. With --local, it can have both a local and a remote-tracking tip."""
+        """Map the tips to their refs. The error's advice names the first one that is missing."""
         remote = self.comparison.remote
-        as_of = self.comparison.deployed.desired  # A tip that was fetched before this state was read is fetched again.
         if self.revision:
-            preferred = remote.revision_tips(self.revision, as_of)[:1]  # A branch precedes a tag of the same name.
+            preferred = remote.revision_tips(self.revision, self._as_of)[:1]  # a branch before a tag of the same name
             return dict.fromkeys(preferred, self.revision)
         protected: dict[str, str] = {}
         if self.follows is Follows.PROTECTED_CHECKOUT:
-            protected = newer_tips(remote, self.comparison.environment, self.comparison.commit, as_of)
+            protected = newer_tips(remote, self.comparison.environment, self.comparison.commit, self._as_of)
         if not self._may_have_unpushed_commits:
             return protected
         # No protected branch contains an unpushed commit, so add the checkout's branch, or else the default branch.
         ref = remote.checkout_branch or remote.default_pattern
-        tips = protected | dict.fromkeys(remote.current_tips(ref, as_of=as_of), ref)
-        # With --local, nyl's own last fetch of the default branch may be newer than Git's. It comes first, because
-        # the advice names the first tip.
+        tips = protected | dict.fromkeys(remote.current_tips(ref, as_of=self._as_of), ref)
+        # If --local prevents a fetch, start with the default branch as nyl last fetched it, which Git's refs may lag.
         if self.comparison.workspace.is_local and ref == remote.default_pattern:
             return dict.fromkeys(remote.known_tips(["HEAD"]), ref) | tips
         return tips
@@ -192,9 +202,8 @@ class _SourceBranch(Struct, frozen=True, dict=True):
 
 
 def _next_step(comparison: Comparison, branch: _SourceBranch) -> str:
-    """Return the advice for getting a source commit that is not a rollback."""
     if branch.follows is Follows.REVISION:
-        return "try again"
+        return "try again"  # The next run resolves the revision again, and gets its new tip.
     if is_tag_checkout(comparison.workspace, comparison.remote, comparison.commit):
         return f"check out a tag that contains {comparison.ancestry.commit} and try again"
     if branch.missing_tips:

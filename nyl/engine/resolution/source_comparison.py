@@ -24,23 +24,23 @@ from nyl.state.store import StateStore
 
 
 class Deployed:
-    """A deployed source commit. `desired` is the commit of nyl's state that records it, or None if its run died."""
+    """A deployed source commit. `state_commit` records it in nyl's state, and is None if its run died."""
 
-    def __init__(self, commit: str, store: StateStore, desired: str | None) -> None:
+    def __init__(self, commit: str, store: StateStore, state_commit: str | None) -> None:
         self.commit = commit
         self.access = store.access
-        self.desired = desired
+        self.state_commit = state_commit
 
     @property
     def may_be_override(self) -> bool:
-        """Whether --source may have selected the commit, which is assumed for a dead run. This may fetch."""
-        if self.desired is None:
+        """Whether --source may have selected the commit. This may fetch."""
+        if self.state_commit is None:  # A dead run has no transition commit that could rule it out.
             return True
-        transition = last_change(self.access.remote, self.desired, self.access.paths.environment)
+        transition = last_change(self.access.remote, self.state_commit, self.access.paths.environment)
         if not transition:
             return False
         message = self.access.message(transition)
-        # `nyl recover` records a dead run's commit, so the same assumption applies to it.
+        # `nyl recover` records a dead run's commit, so its message cannot rule out --source either.
         return has_source_override(message) or f"{OPERATION}: recover" in message.splitlines()
 
 
@@ -104,14 +104,14 @@ class Comparison(Struct, frozen=True, dict=True):
             name,
         )
 
-    def superseded_error(self, relation: str, replaced: str, step: str) -> NylError:
+    def superseded_error(self, relation: str, deployed_commit: str, fix: str) -> NylError:
         """Build the error for a source commit that has a `relation`, such as "is older than", to a deployed one."""
         name = self.environment.name
         return NylError(
             Code.SOURCE_SUPERSEDED,
-            f"Source commit {self.commit} {relation} {replaced}, at which {name} was already reconciled.",
+            f"Source commit {self.commit} {relation} {deployed_commit}, at which {name} was already reconciled.",
             Sentence(
-                step,
+                fix,
                 " (in CI, run the newest commit's job); to roll back on purpose, run ",
                 command("reconcile", name, source=self.commit, no_destroy=True),
             ),

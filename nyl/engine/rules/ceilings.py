@@ -3,12 +3,11 @@
 If the reviewed plan resizes `db`, and the fresh one also deletes a disk, `describe_excess` returns "it would also
 delete ...". A plan with the reviewed digest has no excess. Any other is compared in as much detail as both plans have:
 
-    Both plans list      The reviewed plan     The fresh plan may have
-    actions and values   is any plan           the reviewed actions and values; an unknown value matches any
-    only actions         is provisional        the reviewed actions
-                         has a digest          no change, because only that digest could confirm the values
-    neither              is provisional        anything, unless the provisional plan listed an action
-                         has a digest          only that digest
+| Detail in both plans | Allowed by a plan with a digest | Allowed by a provisional plan |
+| --- | --- | --- |
+| Actions and values | Its actions and values. An unknown value matches any. | The same |
+| Only actions | No change, because the values cannot be confirmed | Its actions |
+| None | Only that digest | Anything, unless it listed an action |
 
 A secret in an address or an attribute's name is *masked*, as in `disk.data["***"]`. In another plan, the same text
 could mean another object, so it matches only if the whole plan is unchanged. The exception is an address with a suffix
@@ -42,16 +41,18 @@ class Ceiling(Struct, frozen=True):
     ignores_updates: bool = False
     """Whether any creation or in-place update is allowed, because a provisional plan's inputs have since changed."""
     values: ResourceValues | None = None
+    """The reviewed attribute values by address, or None if the reviewed plan does not list them."""
     key: str = ""
     """The reviewed execution key."""
-    newer_commit_message: str = ""
-    """Set for a late job. It may destroy nothing, because a newer commit may need the resources, and prints this."""
-    accepts_key: bool = False
-    """Whether the reviewed `key` is enough, as for a script whose plan prints the time and so never matches."""
     ignores_values: bool = False
-    """Whether CI applies a plan that no person saw. The attributes in `values` may then get any value."""
+    """Whether the attributes in `values` may get any value, because CI applies a plan that no person saw."""
+    # `plan_stops.py` enforces the remaining limits.
+    newer_commit_message: str = ""
+    """If set, the plan must not destroy anything, because a newer commit may need it. The message says so."""
+    accepts_key: bool = False
+    """Whether an unchanged `key` is enough, as for a script whose plan prints the time and so differs each time."""
     ignores_copied_digest: bool = False
-    """In that case, whether the plan may also differ from the digest that CI copied from it to --approve."""
+    """Whether a digest in --approve need not match, if CI copied it from a plan that no person saw."""
 
 
 def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
@@ -77,10 +78,12 @@ def has_reviewed_digest(planned: Planned, ceiling: Ceiling) -> bool:
     """Return whether a plan is exactly the reviewed one."""
     if ceiling.digest is None:
         return False
-    # An earlier nyl version may have made the review. It printed `former_digest` for the fresh plan, or a digest that
-    # does not include the execution key yet, so that it matches once the key is added.
+    # If an earlier nyl version made the review, it may have hashed the same plan differently, to `former_digest`.
     fresh_digests = (planned.digest, planned.former_digest)
-    return ceiling.digest in fresh_digests or keyed_digest(ceiling.digest, ceiling.key) in fresh_digests
+    if ceiling.digest in fresh_digests:
+        return True
+    # That version may also have left the execution key out of the digest, so add the key and compare again.
+    return keyed_digest(ceiling.digest, ceiling.key) in fresh_digests
 
 
 def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceiling) -> str:
@@ -134,8 +137,8 @@ def differing_attributes(planned: Planned, ceiling: Ceiling) -> tuple[str, ...]:
     Reports show only the start of the list. Suppose that 20 functions have a new build time, and one has a new image.
     So that the image is shown, each attribute's first occurrence comes before any repetition.
     """
-    # A driver reports an outline only if its digest covers values. Otherwise, no value explains a differing digest.
-    if not planned.outline:
+    digest_covers_values = bool(planned.outline)  # A driver reports an outline only if its digest covers values.
+    if not digest_covers_values:
         return ()
     occurrences = Counter[str]()
     attributes = []

@@ -49,8 +49,8 @@ def changes_kind(old: Claimant, new: Claimant) -> bool:
 def transfer_advice(old: Claimant, new: Claimant) -> str:
     """Explain how `new` can take over the resources of `old` without a teardown."""
     if changes_kind(old, new):
-        # Retain is advised first, because `nyl state forget` works only after the change is merged. This error also
-        # fails the pull request's plan, which blocks that merge if the plan is a required check.
+        # The conflict fails the pull request's plan, which can block the merge. `nyl state forget` works only after
+        # that merge, so Retain is advised first.
         retain = "to change the kind, deploy `deletionPolicy: Retain` with the old kind first"
         return Sentence(f"{retain} (see {SWITCH_TO_OPENTOFU}); otherwise, ", _hand_over_advice(old))
     return Sentence(_rename_advice(old, new), _hand_over_advice(old))
@@ -58,7 +58,8 @@ def transfer_advice(old: Claimant, new: Claimant) -> str:
 
 def _rename_advice(old: Claimant, new: Claimant) -> str:
     """Return the clause that suggests `movedFrom` or a move to another environment, or "" if neither applies."""
-    new_has_resources = new.applied or (new.uid is not None and established(new.claims))
+    is_in_state = new.uid is not None
+    new_has_resources = new.applied or (is_in_state and established(new.claims))  # a receipt, or an existing resource
     if new_has_resources or old.kind != new.kind:
         return ""
     if old.environment == new.environment:

@@ -5,8 +5,9 @@ Each is a `Claimant`, from a commit or from nyl's state. The state's `dev/db` ha
 
     Claimant("dev", "db", "Terraform", claims={"s3://a/db": "lineage 4f2a, serial 5"}, applied=True)
 
-That claim is *established*, because its resource is known to have existed. Until then, it is only *reserved*, and its
-value is "". `owners` are the units in any environment's state, and `declared` are those in the source commit.
+The claim's value, its *instance ID*, shows that the resource has existed, so the claim is *established*. Until then, it
+is only *reserved*, with the value "". `owners` are the units in any environment's state, and `declared` are those in
+the source commit.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -16,7 +17,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.rules.claim_advice import changes_kind, ownership_fix, separation_advice, successor_fix, transfer_advice
+from nyl.engine.rules.claim_advice import changes_kind, ownership_fix, separation_advice, transfer_advice
 from nyl.engine.rules.claims import Claimant, ClaimIndex, Declarations, claim_error, established, shared_resource
 from nyl.state.model.documents import Claims
 
@@ -59,7 +60,7 @@ def execution_error(
     # If `dev/db` has applied these resources, they are its own. A mere reservation by `prod/db` must not block it.
     has_applied_all_wanted = unit.applied and wanted.keys() <= established(unit.claims).keys()
     if has_applied_all_wanted:
-        owners = filter(_has_had_resources, owners)
+        owners = (owner for owner in owners if owner.has_had_resources)
     conflict = _first_conflict(replace(unit, claims=wanted), owners)
     if conflict is None:
         return None
@@ -75,7 +76,10 @@ def execution_error(
 
 
 def adoption_error(unit: Claimant, found: Claims, declared: Iterable[Claimant]) -> NylError | None:
-    """Reject the first use of a resource that the driver has `found`, if another unit declares it and may own it."""
+    """Reject a unit whose driver has `found` an existing resource that is new to it, and that another unit declares.
+
+    For example, `prod/db` runs for the first time and finds `s3://a/db`, which `dev/db` declares and may have created.
+    """
     already_used = established(unit.claims)
     existing = {name: instance_id for name, instance_id in found.items() if instance_id}  # a reserved one has no ID
     adopted = {name: instance_id for name, instance_id in existing.items() if name not in already_used}
@@ -83,11 +87,10 @@ def adoption_error(unit: Claimant, found: Claims, declared: Iterable[Claimant]) 
 
 
 def is_new_to(unit: Claimant, found: Claims) -> bool:
-    """Return whether a preview's unit meets the `found` resources for the first time, as in its first run."""
-    # A unit that has had resources is checked for having lost them instead.
+    """Return whether a unit has never had resources, and has not even reserved the `found` ones."""
     if not found or established(unit.claims):
         return False
-    # A run that reserved `s3://a/db` and then died may have created it.
+    # A reservation counts as a use, because a run that reserved `s3://a/db` and then died may have created it.
     return found.keys().isdisjoint(unit.claims or {})
 
 
@@ -118,71 +121,6 @@ def teardown_error(
     return claim_error(unit, message, fix)
 
 
-def successor_error(
-    unit: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
-) -> NylError | None:
-    """Reject a teardown while a new unit that has not run yet may be the same unit under another name.
-
-    Suppose that `db` is renamed to `database` without `movedFrom`. The teardown of `db` would destroy the resources
-    that `database`, its *successor*, is meant to use. `before` has the units of the commit at which `db` last ran, by
-    `Claimant.declaration`, which is `(environment, name, kind)`.
-    """
-    successor = _find_successor(unit, before, declared, owners)
-    if successor is None:
-        return None
-    message = f"The new unit {successor} has not run yet and may use the resources of unit {unit}."
-    return claim_error(unit, message, successor_fix(unit, successor))
-
-
-def _find_successor(
-    leaving: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
-) -> Claimant | None:
-    """Return the first new unit without resources that resembles the leaving one, or may have the same claims."""
-    owners = list(owners)
-    leaving_sources = before.get(leaving.declaration, leaving).sources  # its source directories, such as its module
-    lost_a_conflict = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
-    for unit in unproven_units(leaving, before, declared, owners):
-        # A module that moves to another environment keeps its name. Without a source directory, a name shows nothing.
-        has_same_name = unit.sources and unit.name == leaving.name
-        has_same_source = unit.sources & leaving_sources
-        # The new unit may want the same resources if its claims are only known at run time (None), or if an ownership
-        # check has stopped its last attempt.
-        may_have_same_claims = unit.claims is None or unit.declaration in lost_a_conflict
-        if has_same_name or has_same_source or may_have_same_claims:
-            return unit
-    return None
-
-
-def unproven_units(
-    leaving: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
-) -> list[Claimant]:
-    """Return the new units that may still turn out to use the resources of a unit that is about to be torn down.
-
-    A unit is new if it is not in `before`. A receipt or an established claim *proves* that it has other resources.
-    """
-    added = (unit for unit in declared if unit.declaration not in before and not leaving.is_same_unit(unit))
-    # A script's claims are exact before it runs, so it needs no such proof. Nor is another kind a renamed script.
-    new_units = [unit for unit in added if not unit.is_script]
-    if not new_units or leaving.is_script:
-        return []
-    other_owners = (owner for owner in owners if not leaving.is_same_unit(owner))
-    proven = {owner.declaration for owner in other_owners if _has_had_resources(owner)}
-
-    def is_proven(unit: Claimant) -> bool:
-        # Several environments can select one unit file. Suppose that dev/db is leaving and prod/web is new. If dev/web
-        # already has resources of its own, then `web` is not a renamed `db`, in prod either.
-        in_leaving_environment = (leaving.environment, unit.name, unit.kind)
-        return unit.declaration in proven or in_leaving_environment in proven
-
-    return [unit for unit in new_units if not is_proven(unit)]
-
-
-def unknown_claims_error(unit: Claimant, new: Claimant, cause: str) -> NylError:
-    """Reject a teardown while the claims of a new unit cannot be read."""
-    message = f"Cannot check whether the new unit {new} uses the resources of unit {unit}: {cause.rstrip('.')}."
-    return claim_error(unit, message, successor_fix(unit, new))
-
-
 def unreadable_error(unit: Claimant, environment: str, cause: NylError) -> NylError:
     """Reject a unit with claims while another environment's claims cannot be read."""
     message = f"Cannot check whether environment {environment} owns the resources of unit {unit}."
@@ -210,10 +148,6 @@ def with_reconcile_fix(unit: Claimant, conflict: NylError) -> NylError:
     reconcile = command("reconcile", unit.environment)
     fix = Sentence("run ", reconcile, f" to deploy the commit that moved {unit.name}, then repeat the teardown")
     return claim_error(unit, conflict.diagnostic.message, fix)
-
-
-def _has_had_resources(unit: Claimant) -> bool:
-    return unit.applied or bool(established(unit.claims))
 
 
 def _first_conflict(unit: Claimant, others: Iterable[Claimant]) -> tuple[Claimant, str] | None:

@@ -47,11 +47,11 @@ class DeadRunEntry(Struct, frozen=True):
     approval: Data | None = None
     """The record of the --approve option with which the run started the unit."""
     wait: TeardownWait | None = None
-    """The progress of a teardown that the run started again. Otherwise, the checkpoint has that progress."""
+    """The progress of a teardown, from the checkpoint that became obsolete when the run started the unit again."""
     is_local: bool = False
     """Whether the run used --local. It held no lease on the remote, so its order among the remote's runs is unknown."""
     attempted_keys: frozenset[str] = frozenset()
-    """The keys with which later --local runs failed before any effect. The unit may run again with one of them."""
+    """The execution keys with which later --local runs failed before any effect."""
 
     @property
     def work(self) -> Work:
@@ -73,10 +73,10 @@ class DeadRunEntry(Struct, frozen=True):
         return condition if condition is not None and condition.unstarted else None
 
     @property
-    def waits_for_key(self) -> bool:
-        """Whether the import needs the unit's current key. New inputs supersede only a receipt or a retryable failure.
+    def is_superseded_by_new_inputs(self) -> bool:
+        """Whether the result would no longer apply if the unit's inputs had changed since.
 
-        Any other condition waits for `nyl recover`, whatever the inputs are.
+        That is true of a receipt and of a retryable failure. Any other condition waits for `nyl recover` regardless.
         """
         if self.checkpoint is None or self.work is Work.TEARDOWN:
             return False
@@ -93,9 +93,6 @@ def inherited_entries(runs: Mapping[str, RunRef], breaks: Iterable[Break]) -> di
         for unit in sorted(ref.checkpoints.keys() | ref.record.executing.keys()):
             entry = _entry(unit, run, ref, is_broken=run in broken)
             older = entries.get(unit, ())
-            # Suppose that a person deploys a fix with --local, and a second local run fails on a typo. The fix is still
-            # live, so its entry must stay first, to be checked for conflicts with the remote. A run on the remote has
-            # made that check when it took over, so its failure does come first.
             if older and entry.is_local and entry.failure_before_effects is not None:
                 entries[unit] = (_with_failed_attempt(older[0], attempt=entry), *older[1:])
             else:
@@ -104,8 +101,8 @@ def inherited_entries(runs: Mapping[str, RunRef], breaks: Iterable[Break]) -> di
 
 
 def sort_runs(runs: Mapping[str, RunRef]) -> list[str]:
-    """Sort runs oldest first, placing each after the runs that it took over from."""
-    # `after` lists the dead runs that a run took over from, so a later run has a longer list. This needs no clock.
+    """Sort runs oldest first, placing each after the dead runs whose results it imported."""
+    # `after` lists those dead runs, so a later run has a longer list. This needs no clock.
     return sorted(runs, key=lambda run: (len(runs[run].record.after), run))
 
 
@@ -130,10 +127,10 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
     executing_key = ref.record.executing.get(unit)
     document = ref.desired.get(unit)
     checkpoint = ref.checkpoints.get(unit)
-    wait = None
+    teardown_progress = None
     if executing_key is not None and checkpoint is not None:
         # The run had started the unit again. Of the earlier result, only a teardown's progress still counts.
-        wait = checkpoint.observed.teardown
+        teardown_progress = checkpoint.observed.teardown
         checkpoint = None
     if document is not None and checkpoint is not None and checkpoint.is_unstarted_teardown:
         document = mark_pending(document)  # The teardown failed before it destroyed anything, so it has not started.
@@ -145,7 +142,7 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
         document=document,
         checkpoint=checkpoint,
         approval=ref.record.approvals.get(unit),
-        wait=wait,
+        wait=teardown_progress,
         is_local=ref.record.local,
     )
 
@@ -153,12 +150,20 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
 def _dead_run_cause(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
     if is_broken:
         return DeadRunCause.BROKEN
-    # The cause is shown only for a unit that was still executing. If the run finished anyway, it counts as cancelled.
+    # The cause matters only for a unit that was still executing. A run that ended with such a unit was cancelled.
     return DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED
 
 
 def _with_failed_attempt(entry: DeadRunEntry, attempt: DeadRunEntry) -> DeadRunEntry:
-    """Add to `entry` the facts that still matter of a later --local `attempt`, which failed before any effect."""
+    """Merge a later --local `attempt`, which failed before any effect, into the `entry` that stays the newest.
+
+    1. A person deploys a fix of `db` with --local. This is `entry`.
+    2. They edit `db` again, and a second local run fails on a typo. This is `attempt`.
+    3. The next run imports both. The fix is still live, so that is the result to compare with the remote's state.
+
+    The attempt's key shows that the edit was made on top of the fix, so the fix's receipt is imported despite it.
+    A run without --local needs no such merge, because it compares the earlier results with the state when it starts.
+    """
     failure = attempt.failure_before_effects
     if entry.is_local and failure is not None and failure.work is Work.EXECUTION:
         entry = replace(entry, attempted_keys=entry.attempted_keys | {failure.execution_key})

@@ -9,9 +9,6 @@ If you edit one of a unit's files, its execution key no longer matches its recei
     its last execution was interrupted         READY if it is safe to repeat or to inspect, and otherwise UNCERTAIN
 
 A unit that gets the status FAILED or UNCERTAIN waits for `nyl recover`, even if a later commit changes its key.
-
-After `decide`, `decide_rerun` and `decide_rotation` can make a current unit ready. `run_rules.permit` then applies the
-run's options and approvals. If the key is unknown, `decide_blocked` or `decide_unevaluated` replaces `decide`.
 """
 
 from collections.abc import Sequence
@@ -22,7 +19,7 @@ from msgspec import Struct
 from nyl.core.sentences import Clauses, Phrase
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, NOT_EVALUATED, Cause, NeededOptions, Stop
+from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, NOT_EVALUATED, Cause, NeededOptions, Stop, failure_stop
 from nyl.engine.rules.dependency_runs import rerun_reason
 from nyl.engine.rules.permissions import Consent, Permission
 from nyl.state.model.documents import Condition, ConditionState, InputRecord, ObservedUnit, Receipt, Work
@@ -44,28 +41,25 @@ class DecisionStatus(Enum):
 
 
 class Decision(Struct, frozen=True):
-    """A unit's status and the reason for it.
-
-    Three flags mark work on a unit whose receipt is current: `drifted`, `repaired` and `forced`. For example,
-    --reapply makes a current `db` READY and `forced`. If `db` needs an approval, it is AWAITING_APPROVAL instead.
-    """
+    """A unit's status and the reason for it. With `drifted`, `repaired` or `forced`, a current unit has work."""
 
     status: DecisionStatus
     reason: str = ""
+    """The text for JSON and nyl's state. A `Clauses` is a `str` that can carry another text `for_people`."""
     recovering: bool = False
     """Whether an uncertain unit runs again without `nyl recover`."""
     inspecting: bool = False
     """Whether the driver must first inspect the effects of an uncertain execution."""
     drifted: bool = False
-    """Whether `nyl verify` found drift. False while a failed repair awaits approval, so that consumers wait too."""
+    """Whether `nyl verify` found drift. False if reverting it has failed and awaits approval: see `readable`."""
     repaired: bool = False
-    """Whether a person has repaired the unit manually, with `nyl exec`, since its receipt."""
+    """Whether a person has changed the unit's resources with `nyl exec` since its receipt."""
     forced: bool = False
     """Whether only --reapply makes the unit run."""
     restores: bool = False
     """Whether the driver is asked to revert manual changes too, because of drift or --reapply."""
     unsafe: bool = False
-    """Whether running the unit again may need an approval. It is set only for a current or `inspecting` unit."""
+    """Whether running a current or `inspecting` unit again may need an approval, as it may not be safe to repeat."""
     approval: Consent | None = None
     """The --approve option that covers this execution, if any."""
     limit: Permission | None = None
@@ -100,9 +94,9 @@ def decide(
 ) -> Decision:
     """Decide whether a resolved unit runs, is current, or needs an operator.
 
-    A condition takes precedence over the execution key. A failed unit reruns only if the failure is retryable. For an
-    uncertain unit, the driver's recovery `policy` decides: run it again (`CONVERGE`), let the driver inspect its
-    effects first (`INSPECT`), or wait (`MANUAL`). `inspected` is the result of such an inspection.
+    For an uncertain unit, the driver's recovery `policy` decides: run it again (`CONVERGE`), let the driver inspect its
+    effects first (`INSPECT`), or wait (`MANUAL`). After an inspection, call this again with its result, `inspected`.
+    If it found the execution complete, `observed` must then have the new receipt instead of the condition.
 
     `attempted` is whether an unsuccessful execution may have changed the resources since the receipt. A preview
     environment `always_retries` its failed and uncertain units. `behavior_version` only affects the reason's wording.
@@ -118,8 +112,7 @@ def decide(
         return Decision(DecisionStatus.READY, Clauses(NO_RECEIPT))
     if receipt.execution_key != key:
         reason = outdated_reason(receipt, behavior_version)
-        # An inspection that finds an interrupted execution complete replaces the unit's condition with a receipt. If
-        # the inputs have changed since that execution, the unit runs again, and still counts as recovering.
+        # If this receipt comes from an inspection, the unit was uncertain, so running it still counts as a recovery.
         was_uncertain = isinstance(inspected, Succeeded)
         return Decision(DecisionStatus.READY, reason, recovering=was_uncertain)
     # After the revert of a half-applied change, the key matches again, but the resources may not.
@@ -202,27 +195,6 @@ def is_uncertain(observed: ObservedUnit | None) -> bool:
     return condition is not None and condition.state is ConditionState.UNCERTAIN
 
 
-def failure_stop(reason: str, category: str | None, *, retryable: bool | None) -> Stop:
-    """Return the stop for a failed execution or teardown. Unless it is retryable, it needs `nyl recover`."""
-    cause = Cause.POLICY_DENIED if category == FailureCategory.POLICY else Cause.FAILED
-    # Empty options mean that a plain reconcile retries the unit, and None that no reconcile does.
-    lifted_by = NeededOptions() if retryable else None
-    return with_terraform_failure_flags(Stop(cause, reason, lifted_by), category)
-
-
-def with_terraform_failure_flags(stop: Stop, category: str | None) -> Stop:
-    """Mark the two Terraform failures after which a person must act before the retry.
-
-    If the backend rejected the new state, a retry would create the new resources again. If an `action` block did not
-    finish, a retry would skip that action.
-    """
-    return replace(
-        stop,
-        has_rejected_state=category == FailureCategory.BACKEND,
-        has_unfinished_actions=category == FailureCategory.ACTION,
-    )
-
-
 def uncertain_decision(reason: str) -> Decision:
     """Return the decision for a unit that waits for `nyl recover`."""
     return Decision(DecisionStatus.UNCERTAIN, reason, stop=Stop(Cause.UNCERTAIN, reason))
@@ -263,8 +235,8 @@ def _retry_reason(condition: Condition, key: str | None) -> str:
     reason = f"the last execution failed and may be retried: {condition.reason}"
     if key is not None and key != condition.execution_key:
         # The stored error is about earlier inputs. A person who has just pushed a fix would read it as the fix having
-        # failed, so the second wording, which is the one that people see, leaves it out.
-        return Clauses(Phrase(reason, "its inputs changed after the last execution failed"))
+        # failed, so the text for people leaves it out.
+        return Clauses(Phrase(reason, for_people="its inputs changed after the last execution failed"))
     if condition.category == FailureCategory.POLICY:
-        return Clauses(Phrase(reason, f"{condition.reason} in the last run"))
+        return Clauses(Phrase(reason, for_people=f"{condition.reason} in the last run"))
     return reason

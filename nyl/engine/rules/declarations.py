@@ -38,9 +38,11 @@ def decide_policy(
     `newest` has the policies of the newest declarations, by commit. `recorded` has the `(commit, policy)` pairs from
     nyl's state. A Retain in either applies, unless a Teardown in `newest` supersedes it.
 
-    Take Retain at commit R, and Teardown at commit T. `teardown_supersedes(R, T)` is true if someone changed Retain to
-    Teardown: T descends from R, or the unit had Retain where the two forked. It is false if T never had the Retain, as
-    in a rollback or on an old branch.
+    `teardown_supersedes(R, T)` tells whether someone changed the Retain at commit R to the Teardown at commit T:
+
+        R -> T          Yes: T descends from R.
+        R <- A -> T     Only if the unit had Retain at A, where the two forked.
+        T -> R          No: T is older than the Retain, as in a rollback.
 
     A policy is None if its declaration cannot be rendered. It might be Retain, so it must be superseded likewise.
     """
@@ -104,7 +106,8 @@ class RecordedKinds(Struct, frozen=True):
         if has_retain:
             return LeavingEffect.RETAIN
         # `forwardOnly` forbids running a unit, such as a migration, at a commit older than its receipt's. Releasing the
-        # unit would delete that receipt, and with it the check. A driver that redefines the field has no such check.
+        # unit would delete that receipt, and with it the check. If the driver's schema has a field of that name
+        # for its own purpose, there is no such check.
         if is_forward_only(document.spec) and not defines_field(self.driver_of(document.unit), "forwardOnly"):
             return LeavingEffect.RETAIN
         return LeavingEffect.RELEASE
@@ -125,9 +128,9 @@ class RecordedKinds(Struct, frozen=True):
 
     def recovery(self, document: DesiredUnit) -> RecoveryPolicy:
         """Return the recovery policy for an uncertain execution. Raises NYL-KIND-UNKNOWN."""
-        return (
-            RecoveryPolicy.CONVERGE if self.always_retries else self._driver(document).recovery(document.resolved_spec)
-        )
+        if self.always_retries:
+            return RecoveryPolicy.CONVERGE
+        return self._driver(document).recovery(document.resolved_spec)
 
     def _driver(self, document: DesiredUnit) -> Driver:
         driver = self.driver_of(document.unit)
@@ -165,29 +168,20 @@ def policy_of(spec: Data) -> DeletionPolicy:
 
 
 def spared_since(document: DesiredUnit) -> str | None:
-    """Return the last deployed commit that declared a spared unit, or None if the unit is not spared.
+    """If a unit is a tombstone only because a hotfix lacks it, return the last deployed commit that declared it.
 
-    Suppose that a hotfix branches off before `db` was added. It lacks `db`, but did not remove it, so `db` is *spared*.
-    It stays as a tombstone until a commit declares or removes it.
+    Suppose that a hotfix branches off before `db` was added. It lacks `db`, but did not remove it, so `db` is *spared*:
+    it stays as a tombstone until a commit declares or removes it. Its deletion policy can change until then.
     """
-    # nyl 0.3.0 never clears the field. If `db` was declared again, it is no longer a tombstone. If it was then removed
-    # with Retain, it is an ordinary one.
+    # nyl 0.3.0 never clears the field, so it is stale if `db` has been declared again, or then removed with Retain.
     if not is_tombstone(document) or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return None
     return document.spared_since
 
 
 def can_change_policy(document: DesiredUnit) -> bool:
-    """Return whether a new declaration can still change a recorded unit's deletion policy.
-
-    The policy is final in three cases:
-
-    * The unit is a tombstone, unless it became one only because a hotfix lacks it.
-    * The unit has no incarnation, because it has never run or was torn down.
-    * Its teardown was requested or has started.
-    """
+    """Return whether a new declaration can still change a recorded unit's deletion policy."""
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None
-    has_incarnation = document.unit.uid is not None
-    is_final = is_permanent_tombstone or not has_incarnation or is_requested_or_started(document)
-    return not is_final
+    has_incarnation = document.unit.uid is not None  # It has none if it has never run, or was torn down.
+    return has_incarnation and not is_permanent_tombstone and not is_requested_or_started(document)

@@ -3,6 +3,7 @@
 Suppose that the Terraform unit `db` in `prod` has `dev.tfvars` in its directory, and never reads it. nyl marks such a
 file as `unused`, and leaves it out of the key. An earlier version hashed it too, so the receipt that it wrote has
 another key. The upgrade alone must not run `db` again, so `key_for_receipt` returns the receipt's key.
+`without_upgrade_reruns` does the same for a dependency that only the new version detects.
 
 Likewise, a one-time script must not run again because a person marks a leaked output `sensitive: true`. It keeps its
 receipt, without that value. Throughout, `recorded` is the unit's desired document in nyl's state.
@@ -77,10 +78,7 @@ def _only_marks_changed(driver: Driver, spec: Mapping[str, Any], inputs: InputRe
 def key_with_unused_files(
     driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, was_hashed: Callable[[str], bool]
 ) -> str:
-    """Return the key of an earlier nyl version, which also hashed the unused files whose paths `was_hashed` accepts.
-
-    The executor uses this too, so that an approval from before the upgrade stays valid.
-    """
+    """Return the key in an old receipt or approval, which also covers each unused file that `was_hashed`."""
     files = (replace(file, unused=False) if file.unused and was_hashed(file.path) else file for file in inputs.files)
     return execution_key(driver, spec, replace(inputs, files=tuple(files)))
 
@@ -93,19 +91,20 @@ def without_upgrade_reruns(
     observed: ObservedUnit | None,
     producer_receipts: Collection[Receipt],
 ) -> Mapping[str, Any]:
-    """Return the spec without the reruns that a nyl upgrade has added, if that reproduces the receipt's key.
+    """Return the spec without the dependencies that a nyl upgrade has added, if that reproduces the receipt's key.
 
     Suppose that the Terragrunt unit `app` has a `dependency` block for `db`. nyl derives a `dependsOn` entry with
-    `rerun: true` from it. Earlier versions added no such entry, so they computed another key. `app` read the outputs
-    anyway, so its receipt stays valid until `db` runs again. In any other case, the spec is returned unchanged.
+    `rerun: true` from it, a *rerun entry*, so that `app` runs again whenever `db` does. Earlier versions added no such
+    entry, so they computed another key. `app` read the outputs anyway, so its receipt stays valid until `db` runs
+    again. In any other case, the spec is returned unchanged.
     """
     receipt = observed.receipt if observed else None
     deployed_document = last_success(recorded, observed) if recorded and producer_receipts else None
     if deployed_document is None or receipt is None:
         return resolved_spec
-    # `producer_receipts` has that of `db`. If it finished before `app` last started, `app` has read its outputs.
+    # If `db` finished before `app` last started, `app` has read its outputs.
     already_read = [producer for producer in producer_receipts if producer.finished_at.ns <= receipt.started_at.ns]
-    # A rerun entry has its producer's execution key. If `app` was deployed without that of `db`, the entry is new.
+    # A rerun entry has its producer's execution key. If `app` was deployed without the key of `db`, it is new.
     deployed_rerun_keys = set(dependency_keys(deployed_document.resolved_spec).values())
     keys_added_by_upgrade = {producer.execution_key for producer in already_read} - deployed_rerun_keys
     if not keys_added_by_upgrade:

@@ -3,8 +3,6 @@
 Suppose that a branch has the commits A, B, C and D, and `migrate` ran at B. `forward_only_commit` returns B, the commit
 that the unit must not go behind. If the environment returns to A, the caller finds that A is older, and `decide_kept`
 keeps the unit's receipt. If the history of B is gone, the unit is blocked with `lost_history_reason`.
-
-`phrased` and `Phrase` take two wordings: the first for JSON and nyl's state, and the second for people.
 """
 
 from collections.abc import Mapping
@@ -29,8 +27,8 @@ def forward_only_commit(
     receipt = observed.receipt if observed else None
     if recorded is None or receipt is None:
         return None
-    # If `migrate` ran at B and then failed at D, a rollback to C must still run it. `source_commit` is then D, but
-    # `previous_commit` is B. Only a forward-only unit stores that field.
+    # If `migrate` ran at B and then failed at D, `source_commit` is D, and `previous_commit` is B. Return B, so that a
+    # rollback to C, which is newer than B, runs the unit. Only a forward-only unit stores `previous_commit`.
     if recorded.previous_commit and receipt.execution_key != recorded.execution_key:
         return recorded.previous_commit
     # The recorded declaration counts too, because a rollback may go to a commit from before the field was added.
@@ -45,8 +43,8 @@ def forward_only_commit(
 def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, drift: str | None) -> Decision:
     """Decide for a forward-only unit that a rollback leaves at `commit`. `drift` describes its drift, if any.
 
-    `decision` is the one for an ordinary unit. After a failure at D, `migrate` still counts as current, so that its
-    consumers can read its receipt. The failure stays recorded for its next execution.
+    `decision` is the one for an ordinary unit. After a failure at D and a rollback to A, `migrate` still counts as
+    current, so that its consumers can read its receipt. The failure stays recorded for its next execution.
     """
     # An uncertain unit's effects are unknown, so it cannot count as current. If it already waits for `nyl recover`, or
     # its driver is about to inspect those effects, that decision stands.
@@ -66,14 +64,13 @@ def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, 
 
 def kept_reason(commit: str) -> str:
     """Explain why a forward-only unit does not run."""
-    return phrased(
-        f"forward-only; keeps its receipt from {commit[:12]}", f"forward-only; stays at commit {commit[:12]}"
-    )
+    short = commit[:12]
+    return phrased(f"forward-only; keeps its receipt from {short}", for_people=f"forward-only; stays at commit {short}")
 
 
 def lost_history_reason(commit: str) -> str:
     """Explain why a forward-only unit can be neither skipped nor run."""
-    deployed = Phrase("its receipt's commit", "its deployed commit")
+    deployed = Phrase("its receipt's commit", for_people="its deployed commit")
     return Sentence("it is forward-only, and the history of ", deployed, f" {commit[:12]} was not found")
 
 

@@ -1,4 +1,8 @@
-"""Warn about a dead run's result that nyl does not import as it is, and suggest the `nyl recover` that resolves it."""
+"""Warn about a dead run's result that nyl does not import as it is, and suggest the `nyl recover` that resolves it.
+
+Suppose that a run deployed `db` and was killed, and that `db` was edited before the next run. `entry` is the dead run's
+record of `db`, and `decision.fate` is what the import makes of it: `db` is uncertain if that execution had effects.
+"""
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
@@ -14,9 +18,9 @@ def superseded_warning(environment: str, entry: DeadRunEntry, decision: ImportDe
     outcome = "the execution had effects, so the unit is uncertain" if uncertain else "the result no longer applies"
     fix = "no action is needed; the unit runs with its current inputs"
     accept = command("recover", environment, unit=entry.unit, accept=entry.run, reason=REASON)
-    if uncertain and entry.is_local:
+    if uncertain and entry.is_local:  # The dead run used --local.
         fix = Sentence("merge the commit that the local run deployed, then adopt its result with ", accept)
-    elif uncertain:
+    elif uncertain:  # A recovery policy "converges" if the unit is safe to repeat.
         fix = Sentence(
             "check the execution's effects; a unit whose recovery policy converges reruns automatically, otherwise "
             "adopt the result with ",

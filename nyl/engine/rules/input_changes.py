@@ -43,15 +43,15 @@ def changed_inputs(
         return None
     if receipt.execution_key != recorded.execution_key:
         return None
-    if promoted is None:
-        # Both specs are resolved, so they have all their values.
+    if promoted is not None:
+        # The unit waits for a producer, so compare the unresolved specs, with only the promoted values filled in.
+        previously_promoted = dict(_values_at(recorded.resolved_spec, promoted))
+        old_spec: Mapping[str, Any] = substitute(recorded.spec, previously_promoted)
+        new_spec: Mapping[str, Any] = substitute(spec, promoted)
+        other = list(_variable_differences(recorded.inputs, inputs))
+    else:
         old_spec, new_spec = recorded.resolved_spec, spec
         other = _differences_outside_spec(driver, spec, inputs, recorded, receipt)
-    else:
-        # Compare the unresolved specs, with only the promoted values filled in.
-        previously_promoted = dict(_values_at(recorded.resolved_spec, promoted))
-        old_spec, new_spec = substitute(recorded.spec, previously_promoted), substitute(spec, promoted)
-        other = list(_variable_differences(recorded.inputs, inputs))
     if receipt.behavior_version != driver.behavior_version:
         other.append(f"driver behavior version changed from {receipt.behavior_version} to {driver.behavior_version}")
     before = keyed_spec(driver, old_spec, recorded.inputs.sources)
@@ -105,9 +105,8 @@ def _dependency_differences(before: Mapping[UnitAddress, str], after: Mapping[Un
         if address not in before or address not in after:
             yield f"the rerun dependency on {address} was {'added' if address in after else 'removed'}"
         elif before[address] != after[address]:
-            yield phrased(
-                f"the execution key of dependency {address} changed", f"the inputs of dependency {address} changed"
-            )
+            text = f"the execution key of dependency {address} changed"
+            yield phrased(text, for_people=f"the inputs of dependency {address} changed")
 
 
 def _field_differences(before: object, after: object, pointer: str) -> Iterator[str]:

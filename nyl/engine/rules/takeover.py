@@ -89,7 +89,7 @@ class Takeover(Struct, dict=True):
     @property
     def importable_without_key(self) -> tuple[str, ...]:
         """The pending units whose import does not depend on their current execution key, as for a teardown."""
-        return tuple(unit for unit in self.pending if not self._entries[unit][0].waits_for_key)
+        return tuple(unit for unit in self.pending if not self._entries[unit][0].is_superseded_by_new_inputs)
 
     def started_kind(self, unit: str) -> tuple[str, str] | None:
         """Return the apiVersion and kind that a dead run started for a pending unit."""

@@ -67,7 +67,7 @@ def _repeats_test(survey: Survey, unit: CheckedUnit) -> bool:
     """
     spec = unit.rendered.spec
     # There is no test to repeat unless the unit's driver has reported an attestation.
-    if not has_own_result(spec, survey.ledger.attestations.of(unit.name)):
+    if not has_own_result(spec, survey.ledger.attestations.document_of(unit.name)):
         return False
     method = retest_method(spec, is_unattended=not needs_approval_to_rerun(unit), can_recheck=unit.can_recheck)
     return method is RetestMethod.EXECUTION

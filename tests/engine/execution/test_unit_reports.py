@@ -11,9 +11,8 @@ from nyl.engine.execution.status_rows import status_row
 from nyl.engine.execution.unit_reports import plan_row
 from nyl.engine.execution.unit_warnings import condition_warnings
 from nyl.engine.model.results import LeavingEffect, Result, UnitReport, UnitState
-from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.model.stops import Cause, Stop, failure_stop
 from nyl.engine.rules.conditions import condition_warning, hold_stop
-from nyl.engine.rules.decision import failure_stop
 from nyl.engine.rules.requested_teardowns import TeardownOptions, with_teardown_request
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.documents import LifecycleState, ObservedUnit, TeardownRequested

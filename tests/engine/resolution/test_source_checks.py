@@ -11,9 +11,10 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.prepare.sources import Source
 from nyl.engine.resolution.rollback_check import _ROLLBACK_RULES, Follows, Rollback
-from nyl.engine.resolution.source_checks import _would_change_nothing, has_pulled
+from nyl.engine.resolution.source_checks import _would_change_nothing
 from nyl.engine.resolution.source_comparison import Ancestry
 from nyl.engine.rules.ledger_changes import imported_record
+from nyl.engine.run.reviews import _clone_contains
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
 from nyl.units.commands.driver import CommandDriver
 from tests.engine.builders import Estate, S, codes, desired, environment, snapshot, unit
@@ -329,7 +330,7 @@ def test_an_import_records_the_commit_of_the_interrupted_run(state, runs, expect
 )
 def test_a_commit_is_pulled_if_the_source_or_the_checkout_has_it(releases, tmp_path, head, source, deployed, expected):
     workspace = Job(head, deployed, is_local=True).start(releases, tmp_path).workspace
-    assert has_pulled(workspace, releases[deployed], releases[source]) is expected
+    assert _clone_contains(workspace, releases[deployed], releases[source]) is expected
 
 
 PROTECTED, ANY, REVISION = Follows.PROTECTED_CHECKOUT, Follows.ANY_CHECKOUT, Follows.REVISION
@@ -383,7 +384,7 @@ def test_a_commit_that_lacks_deployed_commits_is_rejected(
         ancestry=Ancestry("deployed", bool(facts.is_older), is_unavailable=facts.is_older is None or is_local),
     )
     branch = SimpleNamespace(
-        is_checked_out=facts.is_on_branch,
+        is_at_branch=facts.is_on_branch,
         is_detached=facts.is_detached or not facts.is_on_branch,
         missing_tips=facts.missing_tips,
         has_deployed_commits_that_source_lacks=lambda: facts.lacks_deployed_commits,

@@ -122,8 +122,10 @@ KNOWS_NET = state(foreign_runs={"infra/net": EARLIER})
 )
 def test_a_pass_lasts_until_a_dependency_executes(attestations, expected):
     written = {**attestations.snapshot.attestations, **attestations.changes()}
-    assert [report.status for report in declared_attestation_reports(SPEC, attestations.of("smoke"))] == [expected]
-    assert written["smoke"] == attestations.of("smoke")
+    assert [report.status for report in declared_attestation_reports(SPEC, attestations.document_of("smoke"))] == [
+        expected
+    ]
+    assert written["smoke"] == attestations.document_of("smoke")
 
 
 def test_another_environment_sees_the_runs_of_indirect_dependencies():

@@ -9,9 +9,7 @@ from nyl.engine.rules.claim_conflicts import (
     execution_error,
     is_new_to,
     preview_adoption_error,
-    successor_error,
     teardown_error,
-    unproven_units,
 )
 from nyl.engine.rules.claim_continuity import continuity_error
 from nyl.engine.rules.claims import (
@@ -22,6 +20,7 @@ from nyl.engine.rules.claims import (
     shared_resource,
     without_dropped_claims,
 )
+from nyl.engine.rules.successors import successor_error, unproven_units
 from nyl.units.claims import ABSENT, with_serial
 from tests.engine.builders import OTHER_KEY, desired, failed, observed, receipt, unit
 from tests.engine.rules.tables import table, with_spec

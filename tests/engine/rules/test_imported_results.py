@@ -139,7 +139,7 @@ def test_a_newer_result_is_never_overwritten(left: Checkpoint | None, recorded: 
     [(COMPLETED, True), (BROKE_FOR_NOW, True), (BROKE, False), (VANISHED, False), (TORN_DOWN, False), (None, False)],
 )
 def test_only_receipts_and_retryable_failures_wait_for_a_key(left: Checkpoint | None, waits: bool) -> None:
-    assert entry(left).waits_for_key is waits
+    assert entry(left).is_superseded_by_new_inputs is waits
 
 
 def test_an_entry_reports_how_its_run_ended() -> None:

@@ -1,0 +1,75 @@
+"""Reject a teardown while a new unit that has not run yet may be the same unit under another name.
+
+Suppose that `db` is renamed to `database` without `movedFrom`. The teardown of `db`, the *leaving* unit, would destroy
+the resources that `database`, its *successor*, is meant to use. Each unit is a `Claimant`, from one of three places:
+
+* `before` has the units of the commit at which `db` last ran, by `declaration`, which is `(environment, name, kind)`.
+* `declared` has the units of the source commit.
+* `owners` has the units in any environment's state.
+"""
+
+from collections.abc import Iterable
+
+from nyl.core.diagnostics import NylError
+from nyl.engine.rules.claim_advice import successor_fix
+from nyl.engine.rules.claims import Claimant, Declarations, claim_error
+
+
+def successor_error(
+    unit: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
+) -> NylError | None:
+    """Return the error for the teardown of `unit` if it may have a successor."""
+    successor = _find_successor(unit, before, declared, owners)
+    if successor is None:
+        return None
+    message = f"The new unit {successor} has not run yet and may use the resources of unit {unit}."
+    return claim_error(unit, message, successor_fix(unit, successor))
+
+
+def _find_successor(
+    leaving: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
+) -> Claimant | None:
+    owners = list(owners)
+    leaving_sources = before.get(leaving.declaration, leaving).sources  # its source directories, such as its module
+    # `refused` means that a unit's last attempt was stopped because another unit owns the resources that it claims.
+    lost_a_conflict = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
+    for unit in unproven_units(leaving, before, declared, owners):
+        # A module that moves to another environment keeps its name. Only a unit with sources can be such a module.
+        has_same_name = unit.sources and unit.name == leaving.name
+        has_same_source = unit.sources & leaving_sources
+        # If the claims are only known at run time (None), or have already conflicted, they may be those of `db`.
+        may_have_same_claims = unit.claims is None or unit.declaration in lost_a_conflict
+        if has_same_name or has_same_source or may_have_same_claims:
+            return unit
+    return None
+
+
+def unproven_units(
+    leaving: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
+) -> list[Claimant]:
+    """Return the new units that may still turn out to use the resources of a unit that is about to be torn down.
+
+    A unit is new if it is not in `before`. A receipt or an established claim *proves* that it has other resources.
+    """
+    added = (unit for unit in declared if unit.declaration not in before and not leaving.is_same_unit(unit))
+    # If the new unit is a script, it needs no such proof, because its claims are exact before it runs.
+    new_units = [unit for unit in added if not unit.is_script]
+    # If the leaving unit is a script, a new unit of another kind cannot be its successor.
+    if not new_units or leaving.is_script:
+        return []
+    other_owners = (owner for owner in owners if not leaving.is_same_unit(owner))
+    proven = {owner.declaration for owner in other_owners if owner.has_had_resources}
+
+    def is_proven(unit: Claimant) -> bool:
+        # Several environments can select one unit file. Suppose that dev/db is leaving and prod/web is new. If dev/web
+        # already has resources of its own, then `web` is not a renamed `db`, in prod either.
+        in_leaving_environment = (leaving.environment, unit.name, unit.kind)
+        return unit.declaration in proven or in_leaving_environment in proven
+
+    return [unit for unit in new_units if not is_proven(unit)]
+
+
+def unknown_claims_error(unit: Claimant, new: Claimant, cause: str) -> NylError:
+    """Reject a teardown while the claims of a new unit cannot be read."""
+    message = f"Cannot check whether the new unit {new} uses the resources of unit {unit}: {cause.rstrip('.')}."
+    return claim_error(unit, message, successor_fix(unit, new))
