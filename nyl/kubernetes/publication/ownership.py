@@ -16,7 +16,7 @@ message then explains this "assumption". If both targets already publish the sam
 doubtful, because in one cluster they would be overwriting each other. New conflicts are then only warnings.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from itertools import combinations, islice
 
@@ -30,7 +30,7 @@ from nyl.kubernetes.declared.cluster_routes import ClusterRoute, SharedContext, 
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree
-from nyl.kubernetes.publication import shared_deletions
+from nyl.kubernetes.publication import conflict_fixes, shared_deletions
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.publication.neighbour_moves import (
@@ -42,13 +42,7 @@ from nyl.kubernetes.publication.neighbour_moves import (
 )
 from nyl.kubernetes.publication.neighbours import NO_FILES, DeclaredTarget, Neighbour, was_for_another_cluster
 from nyl.kubernetes.publication.publish import update_warnings
-from nyl.kubernetes.publication.shared_deletions import KEEP_ANNOTATION, ORPHAN_POLICY
 from nyl.kubernetes.publication.tree_update import TreeUpdate
-
-_KEEP_VOLUMES = (
-    f"; if the group is already deployed, first publish the annotation {KEEP_ANNOTATION} on its volumes and "
-    "`namespace.policy: Retain`, because Argo CD deletes what its Releases leave in their old namespace"
-)
 
 
 class _PublishedBy(Enum):
@@ -184,14 +178,8 @@ class _Comparison(Struct, frozen=True):
     ) -> Diagnostic:
         name = self.tree.target.name
         location = Location.parse(self.tree.files[application.file].origin)
-        template = f"{{% if target.metadata.name == '{name}' %}}{name}-{{% endif %}}{{{{ release.name }}}}"
-        fix = f'set `applicationNameTemplate: "{template}"` in the spec of its ApplicationGroup'
-        if application.is_catalog:  # The "catalog" is the parent Application that syncs the others, its "children".
-            fix = f"set `spec.catalogApplication.name: {name}-catalog` in DeploymentTarget {name}"
-        elif conflict is _PublishedBy.BOTH:
-            fix = f"publish {ORPHAN_POLICY} in both targets and wait until Argo CD has synced it, then {fix}"
-        elif self.old.children:
-            fix += f"; if the group is already deployed, first publish {ORPHAN_POLICY}, or Argo CD deletes its volumes"
+        is_shared = conflict is _PublishedBy.BOTH
+        fix = conflict_fixes.rename_application(name, application, self.old, is_published_by_both=is_shared)
         return Diagnostic(
             Code.APPLICATION_TAKEN,
             f"{location}: DeploymentTarget {name} defines Application {application}, which DeploymentTarget "
@@ -211,24 +199,11 @@ class _Comparison(Struct, frozen=True):
         name = self.tree.target.name
         for (application, conflict), objects in conflicts.items():
             other_owner = neighbour.describe(owner_in_neighbour(neighbour, next(iter(objects)), application))
-            fix = self._object_fix(objects, application, conflict)
+            is_shared = conflict is _PublishedBy.BOTH
+            fix = conflict_fixes.separate_objects(name, objects, application, self.old, is_published_by_both=is_shared)
             if conflict is _PublishedBy.NEIGHBOUR:
                 fix += f"; to move the objects instead, remove them from {neighbour.name} and publish that target first"
             yield _object_conflict(objects, name, f"Application {other_owner}", fix, conflict.severity)
-
-    def _object_fix(self, objects: Collection[ObjectKey], application: TreeApplication, conflict: _PublishedBy) -> str:
-        name = self.tree.target.name
-        namespace = application.destination_namespace
-        if conflict is _PublishedBy.BOTH:
-            return (
-                f"publish the annotation {KEEP_ANNOTATION} on these objects and the group's volumes, and "
-                "`namespace.policy: Retain` in the group, in both targets; when Argo CD has synced that change, "
-                + _separation_fix(objects, name, namespace, "its ApplicationGroup")
-            )
-        # The Application is already deployed, so do not suggest another namespace: that would move its other objects.
-        if application.file in self.old.paths:
-            return _exclusion_fix("each of these objects", name)
-        return _separation_fix(objects, name, namespace, "its ApplicationGroup", _KEEP_VOLUMES)
 
     def _exclusive_objects(self) -> Iterator[ObjectKey]:
         return (key for key, found in self.new.objects.items() if _is_exclusive(key, self.tree.files[found.path]))
@@ -258,7 +233,7 @@ def _declared_by_both(first: DeclaredTarget, second: DeclaredTarget) -> Iterator
         other_owner = f"Release {first.objects[key].release.address} of DeploymentTarget {first.target.name}"
         group = f"ApplicationGroup {release.group.name} ({release.group.location})"
         name = second.target.name
-        fix = _separation_fix(objects, name, release.destination or "", group, _KEEP_VOLUMES)
+        fix = conflict_fixes.move_or_exclude(name, objects, release.destination or "", group)
         fix += f"; if only {name} is deployed so far, change {first.target.name} instead"
         yield _object_conflict(objects, name, other_owner, fix, Severity.ERROR)
 
@@ -275,27 +250,6 @@ def _is_exclusive(key: ObjectKey, facts: FileFacts) -> bool:
 
 def _changes_destination(old: TreeFiles, new: TreeFiles) -> bool:
     return bool(old.children and new.children and old.children[0].cluster != new.children[0].cluster)
-
-
-def _separation_fix(objects: Collection[ObjectKey], target: str, namespace: str, group: str, caution: str = "") -> str:
-    """Return the advice on how to give `target` separate objects: another namespace where possible, or an exclusion.
-
-    `group` describes the ApplicationGroup to edit, and `caution` is appended to the advice to change its namespace.
-    """
-    steps = []
-    if any(key.namespace != namespace for key in objects):
-        steps.append(_exclusion_fix(f"each object outside the namespace {namespace}", target))
-    if any(key.namespace == namespace for key in objects):
-        value = f"{{{{ '{target}-{namespace}' if target.metadata.name == '{target}' else '{namespace}' }}}}"
-        steps.append(f'set `destinationNamespace: "{value}"` in the spec of {group}{caution}')
-    return ", and ".join(steps)
-
-
-def _exclusion_fix(objects: str, target: str) -> str:
-    return (
-        f"enclose {objects} in `{{% if target.metadata.name != '{target}' %}}` and `{{% endif %}}`, or give it another "
-        f"name in {target}"
-    )
 
 
 def _object_conflict(
