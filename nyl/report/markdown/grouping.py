@@ -46,6 +46,12 @@ class SharedUnit(Struct, frozen=True):
             return name
         return f"{name} in {code_list(self.reports)}"
 
+    def with_first_plan_only(self) -> "SharedUnit":
+        """Keep the first environment, and the others whose plan has the same text."""
+        plan = str(self.unit.changes)
+        reports = {environment: unit for environment, unit in self.reports.items() if str(unit.changes) == plan}
+        return SharedUnit(reports, self.is_everywhere and len(reports) == len(self.reports))
+
 
 class _Group(Struct, frozen=True):
     """Environments that share a heading, and the `change_key` of each of their changes."""
