@@ -71,13 +71,18 @@ class Bound(Struct, frozen=True):
     carry: str | None = None
     """If `is_bound` is False, the missing carry file that would provide the value."""
 
+    @property
+    def is_file_missing(self) -> bool:
+        """Whether the binding reads a state file that does not exist yet."""
+        return not self.is_bound
+
 
 class SourceReader:
     """Reads one target's bindings, accumulating `provenance`, `state_files` and `warnings`."""
 
     def __init__(self, context: BindingContext, sources: InputSources) -> None:
         self._context = context
-        self._sources = sources
+        self._readers = sources
         self._documents: dict[str, Any] = {}
         self._read_file = cache(sources.file)
         # The lambda defers `sources.state`, which loads the publication branch, until a binding needs it.
@@ -117,7 +122,7 @@ class SourceReader:
 
     def _from_git(self, binding: Binding, source: FromGit) -> Bound:
         lock = source.lock
-        document = self._document(lock.key, lock.path, lambda: self._sources.git(lock))
+        document = self._document(lock.key, lock.path, lambda: self._readers.git(lock))
         where = f" of {without_credentials(lock.repository.url)} at {lock.commit[:12]}"
         return _select_value(binding, InputSource.GIT, document, source.pointer, lock.path, where)
 
@@ -125,7 +130,7 @@ class SourceReader:
         """Look up a `fromUnit` or `fromPromotion` value, which the caller supplies in the context."""
         units = self._context.units
         release = str(binding.address)
-        origin = InputSource(source.key)
+        origin = InputSource(source.key)  # UNIT or PROMOTION, because `FromUnit` represents both
         describe = describe_unit_reference if origin is InputSource.UNIT else describe_promotion_reference
         if units is None or units.values is None:
             return Bound(origin, binding.place, detail=describe(source.reference), is_known=False)
@@ -133,10 +138,12 @@ class SourceReader:
 
     def _from_publication(self, binding: Binding, source: FromPublication) -> Bound:
         if source.carry is not None:
-            carried = self._sources.carry(source.carry)
+            carried = self._readers.carry(source.carry)
             if carried is not None:
                 self._state_files[source.path] = CarriedFile(source.path, carried)
-                document = self._document(carried_key(source.path), source.carry, lambda: carried, kept_as=source.path)
+                document = self._document(
+                    carried_key(source.path), source.carry, lambda: carried, published_as=source.path
+                )
                 return _select_value(binding, InputSource.CARRIED, document, source.pointer, source.carry)
         stored = self._read_state_file(source.path)
         if stored is None:
@@ -149,19 +156,21 @@ class SourceReader:
         document = self._document(publication_key(source.path), source.path, lambda: stored)
         return _select_value(binding, InputSource.PUBLICATION, document, source.pointer, source.path, _PUBLISHED)
 
-    def _document(self, provenance_key: str, file: str, read: Callable[[], bytes], kept_as: str | None = None) -> Any:
-        """Parse a file once, and record its digest. The extension of `kept_as`, or else `file`, selects the format."""
+    def _document(
+        self, provenance_key: str, file: str, read: Callable[[], bytes], published_as: str | None = None
+    ) -> Any:
+        """Parse a file once, and record its digest. The extension of `published_as` or `file` selects the format."""
         if provenance_key not in self._documents:
             content = read()
             self.provenance[provenance_key] = hashlib.sha256(content).hexdigest()
-            self._documents[provenance_key] = read_document(content, file, kept_as)
+            self._documents[provenance_key] = read_document(content, file, published_as)
         return self._documents[provenance_key]
 
     def _warn_if_branch_is_unknown(self) -> None:
-        state = self._sources.state
+        state = self._readers.state
+        is_offline = state.is_cached
         # Offline, a branch that was never fetched may exist nevertheless.
-        is_unknown = state.commit is None and state.is_cached
-        if not is_unknown:
+        if state.commit is not None or not is_offline:
             return
         target = self._context.target
         message = (

@@ -45,12 +45,12 @@ def unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[st
             # Compare file names too, because the commit that put the file into LFS may also have moved it.
             return item.cause is UnreadableCause.LFS and posixpath.basename(file) in dropped_file_names
         if item.cause is UnreadableCause.ENVELOPE:
-            # The document has a mistyped `apiVersion` or `kind`.
+            # The document's `apiVersion` or `kind` looks like a typo of one that nyl knows.
             if file in changed_or_dropped:
                 return True
             # Its file may also have moved, so compare its name with the directories that lose files.
             return has_declaring_kind and not removed_directory_names.isdisjoint(item.names)
-        # The document is well-formed but unknown to nyl, such as a Release with `apiVersion: apps/v1`.
+        # The document seems to belong to another tool, as a Release with `apiVersion: apps/v1` does.
         if not has_declaring_kind:
             return False
         if "ApplicationGroup" in item.kinds:

@@ -19,7 +19,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.kubernetes.catalog.options import SYNC_OPTIONS
-from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_lost
+from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_on_removal
 
 _NAMESPACE_DIRECTORY = "/namespace/"
 """Part of the path of every Namespace's file, as in `platform/web/namespace/shop.yaml`."""
@@ -43,16 +43,16 @@ def no_other_users(namespace: str) -> Sequence[str]:
 
 
 def namespace_errors(
-    old: TreeFiles, new: TreeFiles, others: OtherUsers = no_other_users, *, is_confirmed: bool = False
+    old: TreeFiles, new: TreeFiles, others: OtherUsers = no_other_users, *, includes_unconfirmed: bool = False
 ) -> Iterator[NylError]:
-    """Yield the errors. With `is_confirmed`, as in a teardown, a deletion that waits for a person is an error too."""
+    """Yield the errors. With `includes_unconfirmed`, a deletion that waits for a person is an error too."""
     removes_application = not old.application_files <= new.application_files
     removes_namespace = any(_NAMESPACE_DIRECTORY in path and path not in new.paths for path in old.paths)
     if not removes_application and not removes_namespace:
         return
     for application in old.children:
         for namespace in used_namespaces(old, new, application, others):
-            is_deleted = namespace.is_automatic or is_confirmed
+            is_deleted = namespace.is_automatic or includes_unconfirmed
             if is_deleted and not namespace.is_reported_as_move:
                 yield namespace.error
 
@@ -63,15 +63,14 @@ def used_namespaces(
     """Yield the Namespaces that leave an Application, and that Argo CD may delete while they are still in use."""
     successor = new.applications.get(application.file)  # the same Application in `new`, unless it is removed
     new_objects = new.contents[successor] if successor else {}
-    leaving = {}  # such as `platform/web/namespace/shop.yaml` -> `namespace/shop.yaml`
+    relative_by_path = {}  # for leaving Namespaces: `platform/web/namespace/shop.yaml` -> `namespace/shop.yaml`
     for relative_path, path in old.contents[application].items():
         is_namespace = f"/{relative_path}".startswith(_NAMESPACE_DIRECTORY)
         if is_namespace and relative_path not in new_objects:
-            leaving[path] = relative_path
-    for path, namespace in old.manifests(leaving).items():
-        may_be_deleted = is_lost(namespace, application, successor)  # False with a protection such as `Prune=false`
-        if not may_be_deleted:
-            continue
+            relative_by_path[path] = relative_path
+    for path, namespace in old.manifests(relative_by_path.keys()).items():
+        if not is_deleted_on_removal(namespace, application, successor):
+            continue  # It has a protection such as `Prune=false`.
         users_in_other_targets = others(namespace.identity.name)
         users = [*map(str, new.users(namespace.identity.name)), *users_in_other_targets]
         if not users:
@@ -88,7 +87,7 @@ def used_namespaces(
             is_automatic = prunes_automatically and successor.option(namespace, "Prune") != "confirm"
         else:  # The Namespace is deleted with the Application.
             is_automatic = not old.needing_confirmation(application)
-        is_moved = any(leaving[path] in relative_paths for relative_paths in new.contents.values())
+        is_moved = any(relative_by_path[path] in relative_paths for relative_paths in new.contents.values())
         yield UsedNamespace(error, is_moved and not users_in_other_targets, is_automatic)
 
 

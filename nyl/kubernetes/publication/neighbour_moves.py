@@ -3,8 +3,9 @@
 Suppose that a commit moves the Deployment `shop/web` from `prod` to `staging`. The two publish their manifests, or
 *trees*, at different times, so Argo CD may delete the Deployment from `prod` after `staging` has taken it over.
 
-When `prod` publishes, `departure_warnings` reports that risk. When `staging` does, `keeps_object` tells the move from
-a conflict. It compares `neighbour.files`, the published tree, with `neighbour.declared`, rendered from today's source.
+When `prod` publishes, `departure_warnings` reports that risk. When `staging` does, `will_republish_object` tells a move
+from a conflict. `neighbour.files` is the published tree. `neighbour.declared` is rendered from today's source, but
+lacks the objects of an *unrendered* Release, which is broken or needs unit outputs.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -12,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from nyl.core.diagnostics import Diagnostic
 from nyl.kubernetes.declared.cluster_routes import with_assumption
 from nyl.kubernetes.model.layout import ObjectKey
-from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, TreeObject, is_lost
+from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_on_removal
 from nyl.kubernetes.publication.neighbours import Neighbour
 from nyl.kubernetes.publication.removals import move_warnings
 
@@ -32,34 +33,31 @@ def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neig
         yield from with_assumption(warnings, neighbour.cluster_assumption)
 
 
-def keeps_application(neighbour: Neighbour, application: TreeApplication) -> bool:
+def will_republish_application(neighbour: Neighbour, application: TreeApplication) -> bool:
     """Predict whether the neighbour's next publication will still have one of its published Applications."""
     if neighbour.is_ahead:  # It was published from this source commit or a later one, so no removal is pending.
         return True
-    if not neighbour.declared.is_readable:
-        # Guess. Before a move, users set `applicationDeletionPolicy: Orphan`, which turns `cascades` off, so only such
-        # an Application counts as moving. The catalog, the parent of all Applications, has `Orphan` by default.
-        return application.cascades or application.is_catalog
-    return str(application) in neighbour.declared.application_names
+    if neighbour.declared.is_readable:
+        return str(application) in neighbour.declared.application_names
+    # Assume that it stays, unless the user has prepared a move with `applicationDeletionPolicy: Orphan`. The catalog,
+    # the parent of all Applications, has that policy by default, so there it is no sign of a move.
+    is_orphan = not application.cascades
+    return application.is_catalog or not is_orphan
 
 
-def keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
+def will_republish_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     """Predict whether the neighbour's next publication will still have one of its published objects."""
     if neighbour.is_ahead or key in neighbour.declared.objects:
         return True
     published = neighbour.files.objects[key]
-    if neighbour.declared.is_readable and _unrendered_application(neighbour, published.application) is None:
-        return False  # Its Release renders or is gone, so the object's absence from `declared` is certain.
-    # The Release cannot be rendered, so guess. Users protect an object before they move it, such as with `Prune=false`.
-    return _is_unprotected(neighbour, published)
-
-
-def _is_unprotected(neighbour: Neighbour, published: TreeObject) -> bool:
-    """Check whether Argo CD would delete the object if it left the neighbour's tree."""
     application = published.application
-    successor = application if keeps_application(neighbour, application) else None
+    if neighbour.declared.is_readable and _unrendered_application(neighbour, application) is None:
+        return False  # No unrendered Release can contain the object, so it was removed from the source.
+    # Before users move an object, they protect it from deletion, such as with `Prune=false`. So assume that it stays
+    # if Argo CD would delete it on its removal from the tree.
+    remaining_application = application if will_republish_application(neighbour, application) else None
     manifest = neighbour.files.manifests([published.path]).get(published.path)
-    return manifest is not None and is_lost(manifest, application, successor)
+    return manifest is not None and is_deleted_on_removal(manifest, application, remaining_application)
 
 
 def owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeApplication) -> str | None:
@@ -69,18 +67,15 @@ def owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeAp
     declared = neighbour.declared
     if key in declared.objects:
         return declared.applications.get(declared.objects[key].release.address)
-    # The object may be in a Release that cannot be rendered. If such a Release has the name and namespace of
-    # `application`, and the neighbour has not published it yet, assume that the object is moving there.
+    # If an unrendered Release matches `application`, assume that the object is moving there. If the neighbour has
+    # already published that Release, assume no move, because its published files lack the object.
     likely_owner = _unrendered_application(neighbour, application)
     is_published = any(str(published) == likely_owner for published in neighbour.files.children)
     return None if is_published else likely_owner
 
 
 def _unrendered_application(neighbour: Neighbour, application: TreeApplication) -> str | None:
-    """Find a Release that the neighbour cannot render, and whose name and namespace match those of `application`.
-
-    Returns the name of that Release's Application. A Release cannot be rendered if it is broken or needs unit outputs.
-    """
+    """Return the Application's name for an unrendered Release with the name and namespace of `application`."""
     _group_directory, _, release_name = application.directory.rpartition("/")
     for release in neighbour.declared.unrendered:
         if release.document.name == release_name and release.destination == application.destination_namespace:
@@ -103,8 +98,9 @@ def warn_about_moves(
     for key, entry in files.objects.items():
         new_owner = new_owners.get(key)
         # If the Namespace `shop` leaves the tree while `shop/web` moves, it is reported with that move.
-        if key.defined_namespace in owner_by_namespace and key not in staying_namespaces:
-            new_owner = owner_by_namespace[key.defined_namespace or ""]
+        namespace_name = key.defined_namespace  # None unless the object is a Namespace
+        if namespace_name is not None and key not in staying_namespaces:
+            new_owner = owner_by_namespace.get(namespace_name, new_owner)
         if new_owner is not None:
             moved.setdefault(entry.application, {})[entry.path] = new_owner
     for application, owner_by_path in moved.items():

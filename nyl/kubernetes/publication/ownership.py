@@ -3,9 +3,9 @@
 Each target publishes a "tree" of manifests to Git. Targets that share a cluster or an Argo CD are "neighbours". Suppose
 that `staging` is about to publish the Deployment `shop/web`. `checked_update` looks at its neighbour `prod`:
 
-| Published (`neighbour.files`) | Declared (`neighbour.declared`) | Result |
+| `prod` has published it (`files`) | `prod` declares it in the source (`declared`) | Result |
 | --- | --- | --- |
-| No | Yes | A warning, because the first target to publish an object keeps it |
+| No | Yes | A warning, because `prod` will then be unable to publish it |
 | Yes | Yes | An error, or a warning if `staging` has published it before |
 | Yes | No | The object is moving, which is a warning if Argo CD may delete it on the way |
 
@@ -18,6 +18,7 @@ doubtful, because in one cluster they would be overwriting each other. New confl
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
+from functools import partial
 from itertools import combinations, islice
 
 from msgspec import Struct
@@ -35,10 +36,10 @@ from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.publication.neighbour_moves import (
     departure_warnings,
-    keeps_application,
-    keeps_object,
     owner_in_neighbour,
     warn_about_moves,
+    will_republish_application,
+    will_republish_object,
 )
 from nyl.kubernetes.publication.neighbours import NO_FILES, DeclaredTarget, Neighbour, was_for_another_cluster
 from nyl.kubernetes.publication.publish import update_warnings
@@ -64,7 +65,7 @@ class CheckedUpdate(Struct, frozen=True):
     """A planned update, and all warnings about it."""
 
     update: TreeUpdate
-    """`update.check()` raises the errors about neighbours, both conflicts and deletions, from its field `losses`."""
+    """`update.check()` also raises the errors about neighbours."""
     warnings: Sequence[Diagnostic]
 
 
@@ -87,21 +88,20 @@ def checked_update(
     deployed = NO_FILES if has_other_cluster or _changes_destination(old, new) else old
     conflicts = list(_Comparison(tree, deployed, new, neighbours).diagnostics())
 
+    # Deleting a Namespace endangers a neighbour's objects in it. Those that this target deploys too count as its own.
     errors = shared_deletions.namespace_removal_errors(old, new, neighbours, ignored=deployed.objects)
     errors += [conflict for conflict in conflicts if conflict.severity is Severity.ERROR]
-    # The usual warnings about an update also consider the neighbours' objects in each Namespace that it removes.
-    warnings = shared_deletions.check_with_namespace_users(
-        lambda users: update_warnings(tree, published, update, declarations, users), neighbours, deployed.objects
-    )
+    find_warnings = partial(update_warnings, tree, published, update, declarations)
+    warnings = shared_deletions.check_with_namespace_users(find_warnings, neighbours, ignored=deployed.objects)
     warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
-    return CheckedUpdate(replace(update, losses=tuple(map(shared_deletions.as_error, errors))), warnings)
+    return CheckedUpdate(replace(update, errors=tuple(map(shared_deletions.as_error, errors))), warnings)
 
 
 class _Comparison(Struct, frozen=True):
     """Finds the Applications and objects that a neighbour has too, or takes over. `diagnostics` is the entry point."""
 
     tree: RenderedTree
-    old: TreeFiles
+    deployed: TreeFiles
     """The tree that the target deploys to this cluster now."""
     new: TreeFiles
     """`tree`, grouped into Applications and their objects."""
@@ -118,7 +118,7 @@ class _Comparison(Struct, frozen=True):
                 conflicts = self._shared_objects(neighbour)
                 yield from self._soften_if_doubtful(conflicts, neighbour, neighbour.cluster_assumption)
                 yield from with_assumption(self._arrival_warnings(neighbour), neighbour.cluster_assumption)
-        yield from departure_warnings(self.old, self.new, self.neighbours)
+        yield from departure_warnings(self.deployed, self.new, self.neighbours)
 
     def _soften_if_doubtful(
         self, conflicts: Iterable[Diagnostic], neighbour: Neighbour, assumption: SharedContext | None
@@ -129,18 +129,22 @@ class _Comparison(Struct, frozen=True):
         return with_assumption(conflicts, assumption)
 
     def _classify_conflict(self, neighbour: Neighbour, key: ObjectKey) -> _PublishedBy | None:
-        is_added = key not in self.old.objects
+        is_added = key not in self.deployed.objects
         if key not in neighbour.files.objects:
             return _PublishedBy.NEITHER if is_added and key in neighbour.declared.objects else None
-        if not keeps_object(neighbour, key):
+        if not will_republish_object(neighbour, key):
             return None  # The neighbour's next publication removes it, so it is moving here.
         return _PublishedBy.NEIGHBOUR if is_added else _PublishedBy.BOTH
 
     def _already_overlaps(self, neighbour: Neighbour) -> bool:
-        """Check whether both targets have published the same Application or object, and both will keep it."""
+        """Check whether both targets have published the same Application or object, and will publish it again."""
         # The same file path means the same Application, because the path consists of its namespace and name.
         for file, application in neighbour.files.applications.items():
-            if file in self.old.paths and file in self.new.paths and keeps_application(neighbour, application):
+            if (
+                file in self.deployed.paths
+                and file in self.new.paths
+                and will_republish_application(neighbour, application)
+            ):
                 return True
         return any(self._classify_conflict(neighbour, key) is _PublishedBy.BOTH for key in self._exclusive_objects())
 
@@ -148,14 +152,14 @@ class _Comparison(Struct, frozen=True):
         """Warn about objects that move to this target before the neighbour has published their removal."""
         new_owners = {}
         for key in self._exclusive_objects():
-            is_added = key not in self.old.objects
-            if is_added and key in neighbour.files.objects and not keeps_object(neighbour, key):
+            is_added = key not in self.deployed.objects
+            if is_added and key in neighbour.files.objects and not will_republish_object(neighbour, key):
                 new_owners[key] = f"{self.new.objects[key].application} of DeploymentTarget {self.tree.target.name}"
         if not new_owners:
             return
         # The risk depends on the Applications and Namespaces that the neighbour will still have after the move.
         applications = neighbour.files.applications
-        remaining = {file: each for file, each in applications.items() if keeps_application(neighbour, each)}
+        remaining = {file: each for file, each in applications.items() if will_republish_application(neighbour, each)}
         staying_namespaces = {
             key
             for key, found in neighbour.files.objects.items()
@@ -165,9 +169,9 @@ class _Comparison(Struct, frozen=True):
 
     def _shared_applications(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         for file, application in self.new.applications.items():
-            is_added = file not in self.old.paths
+            is_added = file not in self.deployed.paths
             theirs = neighbour.files.applications.get(file)
-            if theirs is not None and keeps_application(neighbour, theirs):
+            if theirs is not None and will_republish_application(neighbour, theirs):
                 conflict = _PublishedBy.NEIGHBOUR if is_added else _PublishedBy.BOTH
                 yield self._application_conflict(application, neighbour, conflict)
             elif theirs is None and is_added and str(application) in neighbour.declared.application_names:
@@ -179,7 +183,7 @@ class _Comparison(Struct, frozen=True):
         name = self.tree.target.name
         location = Location.parse(self.tree.files[application.file].origin)
         is_shared = conflict is _PublishedBy.BOTH
-        fix = conflict_fixes.rename_application(name, application, self.old, is_published_by_both=is_shared)
+        fix = conflict_fixes.rename_application(name, application, self.deployed, is_published_by_both=is_shared)
         return Diagnostic(
             Code.APPLICATION_TAKEN,
             f"{location}: DeploymentTarget {name} defines Application {application}, which DeploymentTarget "
@@ -200,7 +204,9 @@ class _Comparison(Struct, frozen=True):
         for (application, conflict), objects in conflicts.items():
             other_owner = neighbour.describe(owner_in_neighbour(neighbour, next(iter(objects)), application))
             is_shared = conflict is _PublishedBy.BOTH
-            fix = conflict_fixes.separate_objects(name, objects, application, self.old, is_published_by_both=is_shared)
+            fix = conflict_fixes.separate_objects(
+                name, objects, application, self.deployed, is_published_by_both=is_shared
+            )
             if conflict is _PublishedBy.NEIGHBOUR:
                 fix += f"; to move the objects instead, remove them from {neighbour.name} and publish that target first"
             yield _object_conflict(objects, name, f"Application {other_owner}", fix, conflict.severity)
@@ -249,6 +255,7 @@ def _is_exclusive(key: ObjectKey, facts: FileFacts) -> bool:
 
 
 def _changes_destination(old: TreeFiles, new: TreeFiles) -> bool:
+    # `children` are the Applications of the Releases, without the parent Application that syncs them.
     return bool(old.children and new.children and old.children[0].cluster != new.children[0].cluster)
 
 

@@ -48,7 +48,7 @@ def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
         is_removed = application.file not in new.paths
         if is_removed and application.cascades and old.delete_hooks(application):
             # A path's `owner` is the Application that syncs its directory. Such a path now belongs to the new tree.
-            outliving.update(path for path in old.contents[application].values() if not new.owner(path))
+            outliving.update(path for path in old.contents[application].values() if not new.application_syncing(path))
     return outliving
 
 
@@ -97,7 +97,7 @@ def move_warnings(
     at_risk_by_new_owner: dict[str, list[ObjectIdentity]] = {}
     for path, manifest in old.manifests(moved).items():
         # An object with `generateName` is recreated by each sync, so it does not move.
-        if applications.is_lost(manifest, application, successor) and not manifest.identity.is_generated:
+        if applications.is_deleted_on_removal(manifest, application, successor) and not manifest.identity.is_generated:
             at_risk_by_new_owner.setdefault(moved[path], []).append(manifest.identity)
     for new_owner, objects in at_risk_by_new_owner.items():
         yield _move_warning(application, new_owner, objects, remains=successor is not None)
@@ -201,7 +201,7 @@ def _delete_hook_warnings(old: TreeFiles, new: TreeFiles, application: TreeAppli
     if not hooks:
         return
     any_path_in_directory = f"{application.directory}/{PLACEHOLDER}"
-    if new.owner(any_path_in_directory):
+    if new.application_syncing(any_path_in_directory):
         return  # Another Application now syncs the directory.
     if application.cascades:
         yield _warning(

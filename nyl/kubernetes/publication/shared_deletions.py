@@ -31,8 +31,8 @@ def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterat
     """Yield an error for each part of a tree whose deletion would delete a neighbour's objects."""
     if not neighbours:
         return
-    # A Namespace whose deletion awaits confirmation counts too, because the teardown cannot finish without it.
-    problems = namespace_removal_errors(files, NO_FILES, neighbours, is_confirmed=True)
+    # If Argo CD deletes a Namespace only after a person confirms, report it too, because the teardown needs that.
+    problems = namespace_removal_errors(files, NO_FILES, neighbours, ignored=(), includes_unconfirmed=True)
     for neighbour in neighbours:
         if neighbour.shares_argocd:
             problems += with_assumption(_deleted_applications(files, neighbour), neighbour.argocd_assumption)
@@ -42,7 +42,7 @@ def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterat
 
 
 def namespace_removal_errors(
-    old: TreeFiles, new: TreeFiles, neighbours: Sequence[Neighbour], ignored: _Keys = (), *, is_confirmed: bool = False
+    old: TreeFiles, new: TreeFiles, neighbours: Sequence[Neighbour], ignored: _Keys, includes_unconfirmed: bool = False
 ) -> list[Diagnostic]:
     """Return an error for each Namespace that `new` removes while it is in use.
 
@@ -50,7 +50,8 @@ def namespace_removal_errors(
     """
 
     def find_errors(users: OtherUsers) -> list[Diagnostic]:
-        return [error.diagnostic for error in namespace_errors(old, new, users, is_confirmed=is_confirmed)]
+        errors = namespace_errors(old, new, users, includes_unconfirmed=includes_unconfirmed)
+        return [error.diagnostic for error in errors]
 
     return check_with_namespace_users(find_errors, neighbours, ignored)
 
@@ -58,17 +59,15 @@ def namespace_removal_errors(
 def check_with_namespace_users(
     check: Callable[[OtherUsers], list[Diagnostic]], neighbours: Sequence[Neighbour], ignored: _Keys
 ) -> list[Diagnostic]:
-    """Run `check(users)`, where `users("shop")` returns a list such as `["argocd/web of DeploymentTarget prod"]`.
-
-    To find the diagnostics that depend on an assumption, `check` runs again without the neighbours that are assumed.
-    """
+    """Run `check(users)`, where `users("shop")` returns a list such as `["argocd/web of DeploymentTarget prod"]`."""
     diagnostics = check(partial(_namespace_users, neighbours, ignored))
     assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
     if not diagnostics or assumption is None:
         return diagnostics
+    # If a diagnostic disappears without the neighbours that are only assumed to share the cluster, it must say so.
     certain_neighbours = [neighbour for neighbour in neighbours if not neighbour.cluster_assumption]
-    certain = check(partial(_namespace_users, certain_neighbours, ignored))
-    return [each if each in certain else assumption.explain(each) for each in diagnostics]
+    certain_diagnostics = check(partial(_namespace_users, certain_neighbours, ignored))
+    return [each if each in certain_diagnostics else assumption.explain(each) for each in diagnostics]
 
 
 def _namespace_users(neighbours: Iterable[Neighbour], ignored: _Keys, namespace: str) -> list[str]:
@@ -100,11 +99,11 @@ def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Di
 def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
     # Namespaces are checked separately. An object with `generateName` (`is_generated`) is never shared.
     shared = (key for key in files.objects if key in neighbour.files.objects and not key.is_namespace)
-    owners = {files.objects[key].path: files.objects[key].application for key in shared}
+    application_by_path = {files.objects[key].path: files.objects[key].application for key in shared}
     lost = [
         str(manifest.identity)
-        for path, manifest in files.manifests(owners).items()
-        if is_deleted_with(owners[path], manifest) and not manifest.identity.is_generated
+        for path, manifest in files.manifests(application_by_path.keys()).items()
+        if is_deleted_with(application_by_path[path], manifest) and not manifest.identity.is_generated
     ]
     if lost:
         yield Diagnostic(

@@ -3,9 +3,9 @@
 The tree's index, `_nyl/index.json`, lists the files that nyl owns. For example, after the Release `web` is deleted, the
 update removes the files of `web` that the index lists.
 
-Argo CD syncs each Release through an Application, and the Applications through a parent Application, the *catalog*.
-If `web` has delete hooks, Argo CD reads them from the branch while it deletes the Application. The files of `web`
-therefore stay, and the index lists them as *kept* instead of owned.
+Argo CD syncs each Release through an Application, and the Applications through a parent Application, the *catalog*,
+whose *children* they are. If `web` has delete hooks, Argo CD reads them from the branch while it deletes the
+Application. The files of `web` therefore stay, and the index lists them as *kept* instead of owned.
 
 Call `tree_update` to plan, and `TreeUpdate.check` before writing.
 """
@@ -40,7 +40,7 @@ class TreeUpdate(Struct, frozen=True):
     """Errors for missing source directories, or for removals that an unreadable declaration may have caused."""
     kept: tuple[str, ...] = ()
     """The files that this update turns from owned into kept."""
-    losses: tuple[NylError, ...] = ()
+    errors: tuple[NylError, ...] = ()
     """Errors for changes that would delete or take over objects that this target or another one still deploys."""
 
     @property
@@ -51,7 +51,7 @@ class TreeUpdate(Struct, frozen=True):
     def check(self, *, force: bool) -> None:
         """Raise the errors that prevent the update. `force` only allows overwriting manual edits."""
         problems = Problems()
-        for error in (*self.unreadable, *self.losses):
+        for error in (*self.unreadable, *self.errors):
             problems.add(error)
         if self.changes.edits and not force:
             problems.add(_edited_error(self))
@@ -81,17 +81,12 @@ def tree_update(
     old = TreeFiles(owned.keys(), read, found.publication.prefix if found else "")
 
     # Decide which files are written, removed or kept.
-    newly_kept = outliving_files(old, new)  # the files of removed Applications that have delete hooks
-    already_kept = _remaining_kept_files(found, present)
-    # Suppose that `web` is added again. `new.owner` then finds an Application that syncs its directory, and would
-    # deploy the kept files. Treat them as owned, so that the update removes or overwrites them.
-    owned_again = {path: present.digests[path] for path in already_kept if new.owner(path)}
-    changes = tree_changes(_desired_files(tree, newly_kept), {**owned, **owned_again}, present)
-    still_kept = {path: already_kept[path] for path in already_kept.keys() - owned_again}
-    all_kept = still_kept | {path: owned[path] for path in newly_kept}
+    newly_kept = {path: owned[path] for path in outliving_files(old, new)}  # for delete hooks
+    still_kept, owned_again = _split_kept_files(found, present, new)
+    changes = tree_changes(_desired_files(tree, set(newly_kept)), {**owned, **owned_again}, present)
 
     # Build the index. The existing one stays if the tree is unchanged, even if the source commit is new.
-    index = replace(_new_index(tree, changes, owner), kept=all_kept)
+    index = replace(_new_index(tree, changes, owner), kept=still_kept | newly_kept)
     writes_index = True
     if found is not None:
         index = replace(
@@ -107,29 +102,38 @@ def tree_update(
     source_errors = tree.missing_sources
     if found is not None and not source_errors:
         source_errors = tuple(unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
-    namespace_losses = tuple(namespace_errors(old, new))
-    return TreeUpdate(
-        place, target.name, changes, index, writes_index, source_errors, tuple(sorted(newly_kept)), namespace_losses
-    )
+    errors = tuple(namespace_errors(old, new))
+    kept = tuple(sorted(newly_kept))
+    return TreeUpdate(place, target.name, changes, index, writes_index, source_errors, kept, errors)
 
 
-def _remaining_kept_files(index: Index | None, present: ExistingFiles) -> dict[str, str]:
-    """Return the digests of the files that earlier updates kept, except those that a user has since deleted."""
-    if index is None:
-        return {}
-    return {path: digest for path, digest in index.kept.items() if path in present.digests}
+def _split_kept_files(
+    index: Index | None, present: ExistingFiles, new: TreeFiles
+) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the digests of the files that earlier updates kept: those that stay kept, and those to own again."""
+    still_kept, owned_again = {}, {}
+    for path, digest in index.kept.items() if index else ():
+        if path not in present.digests:
+            continue  # A user has deleted the file.
+        if new.application_syncing(path):
+            # If `web` is added again, it would deploy the kept file. Own it, so that it is removed or overwritten.
+            owned_again[path] = present.digests[path]
+        else:
+            still_kept[path] = digest
+    return still_kept, owned_again
 
 
 def _desired_files(tree: RenderedTree, newly_kept: set[str]) -> DesiredFiles:
-    """Return the rendered files, and the exceptions for kept files and for state files, which hold input values."""
+    """Return the rendered files, and the files that the update must not remove although they are not rendered.
+
+    Releases can read inputs from a file in the tree, such as `images.json`, which either nyl or the user publishes.
+    """
     digests = {path: facts.sha256 for path, facts in tree.files.items()}
-    non_manifests = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
-    return DesiredFiles(
-        digests,
-        adopted=non_manifests,  # These may overwrite files that nyl does not own.
-        read_state=tree.read_state | newly_kept,  # These are not removed, but are no longer owned.
-        suspended=tree.suspended_state,  # These are not removed, and remain owned.
-    )
+    # A file that is not a manifest, such as `images.json`, may replace one that nyl does not own.
+    may_overwrite_unowned = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
+    preserve_and_disown = tree.read_state | newly_kept  # the input files that the user publishes, and the kept files
+    preserve_and_own = tree.suspended_state  # the input files that nyl published for Releases that are now disabled
+    return DesiredFiles(digests, may_overwrite_unowned, preserve_and_disown, preserve_and_own)
 
 
 def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | None) -> Index:
@@ -151,7 +155,7 @@ def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | Non
 
 
 def _last_applications(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
-    """Return the tree's last `children` (Applications other than the catalog) if it now has none, and otherwise ().
+    """If the tree has become empty, return the Applications that it had before, and otherwise ().
 
     Argo CD may still be deleting them, so a later teardown waits for them.
     """

@@ -1,6 +1,6 @@
 """Combine a DeploymentTarget's rendered Releases into its tree: the directory of manifests that Argo CD syncs.
 
-    platform/web/     the objects of the Release `web` in the group `platform`, and its generated Namespace
+    platform/web/     the objects of the Release `web` in the ApplicationGroup `platform`, and its generated Namespace
     _nyl/namespaces/  generated Namespaces that belong to no Release
     _nyl/catalog/     the catalog: Argo CD's Applications and AppProjects, and a parent Application that syncs them
 
@@ -48,55 +48,51 @@ class TreeAssembly(Struct, frozen=True):
     """The parts of a tree: the target's declarations, its Releases' inputs, and their rendered output."""
 
     plan: TargetReleases
+    """The ApplicationGroups and Releases to render."""
     inputs: ResolvedInputs
     releases: Mapping[ReleaseAddress, RenderedRelease]
-
-    @property
-    def _declared(self) -> TargetReleases:
-        return self.plan  # The target's groups and Releases, despite the field's name.
 
     def tree(self, contents: Collection[ReleaseBytes]) -> RenderedTree:
         """Build the tree. `contents` has a reader for each Release's files. Raises all conflicts together."""
         problems = Problems()
         generated = dict(self._generate_objects(problems))
         extra_files = self._extra_files(generated)
-        check_folders(self._declared, problems)
-        check_includes(self._declared, self.releases, problems)
+        check_folders(self.plan, problems)
+        check_includes(self.plan, self.releases, problems)
         files = [*self._release_files(), *((path, file.facts) for path, file in extra_files.items())]
-        check_objects(files, problems, dict(self._default_namespaces()))
+        check_objects(files, problems, dict(self._assumed_namespaces_by_path()))
         for problem in path_collisions(files):
             problems.add(problem)
         source_digests = self._source_digests(problems)
         problems.raise_any()
-        all_sources = {**source_digests, **self.inputs.provenance}  # `provenance` has the inputs' files and values.
-        target = self._declared.target
-        session = self._declared.session
+        input_digests = self.inputs.provenance
+        all_digests = {**source_digests, **input_digests}
+        target = self.plan.target
+        session = self.plan.session
         return RenderedTree(
             target=target.target,
             cluster=target.cluster,
             files=dict(sorted(files)),
             contents=CompiledContents({path: file.content for path, file in extra_files.items()}, contents),
-            inputs=dict(sorted(all_sources.items())),
+            inputs=dict(sorted(all_digests.items())),
             commit=session.commit,
             releases=len(self.releases),
-            # State files that the tree does not contain, but that publishing must not remove:
-            read_state=self.inputs.read_state,
-            suspended_state=self.inputs.suspended_state,
+            read_state=self.inputs.read_state,  # the state files that the user publishes, which nyl must not remove
+            suspended_state=self.inputs.suspended_state,  # nor those that it published for groups that are now disabled
             warnings=(
                 *self._rendering_warnings(),
-                *argocd_warnings(self._declared, self.releases, generated.values(), dict(files)),
-                *unused_manifests(self._declared, all_sources.keys()),
+                *argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
+                *unused_manifests(self.plan, all_digests.keys()),
                 *unfiltered_warnings(session.unfiltered),  # files whose Git filter is not set up
             ),
-            # With these, publishing detects manifests that would be overwritten or removed by mistake:
-            project=session.identity,
-            unreadable=self._declared.unreadable,
-            missing_sources=self._declared.missing_sources,
+            project=session.identity,  # lets publishing detect that it would overwrite another project's tree
+            unreadable=self.plan.unreadable,  # lists the declarations that only seem deleted, such as after a typo
+            missing_sources=self.plan.missing_sources,  # errors for the groups whose directory does not exist
         )
 
     def _extra_files(self, generated: Mapping[str, Manifest]) -> dict[str, _File]:
         """Return the files that no Release renders: the `generated` objects, state files and placeholders."""
-        cache = self._declared.session.known
+        cache = self.plan.session.known
         files = _serialize_objects(cache, generated)
         for state_file in self.inputs.state_files:
             files[state_file.path] = _File(layout.content_facts(state_file.content), state_file.content)
@@ -107,31 +103,38 @@ class TreeAssembly(Struct, frozen=True):
 
     def _release_files(self) -> Iterator[tuple[str, FileFacts]]:
         for address, release in self.releases.items():
-            folder = self._declared.folders[address]
+            folder = self.plan.folders[address]
             for path, facts in release.files.items():
                 yield f"{folder}/{path}", facts
 
     def _empty_folders(self, generated: Collection[str]) -> Iterator[str]:
         for address, release in self.releases.items():
-            folder = self._declared.folders[address]
+            folder = self.plan.folders[address]
             if not release.files and not any(path.startswith(f"{folder}/") for path in generated):
                 yield folder
 
-    def _default_namespaces(self) -> Iterator[tuple[str, str]]:
-        """Yield the path of each object whose CRD is unknown, with the namespace to assume when finding duplicates."""
+    def _assumed_namespaces_by_path(self) -> Iterator[tuple[str, str]]:
+        """Yield the path of each object that may be namespaced or cluster-scoped, because its CRD is unknown.
+
+        The search for duplicates assumes its Release's namespace, which is yielded with the path.
+        """
         for address, release in self.releases.items():
             unknown = kinds_of_unknown_scope([release])
             if not unknown:
                 continue
-            destination = self._declared.releases[address].destination or ""
+            destination = self.plan.releases[address].destination or ""
             for path, facts in release.files.items():
                 if facts.identity and (facts.identity.group, facts.identity.kind) in unknown:
-                    yield f"{self._declared.folders[address]}/{path}", destination
+                    yield f"{self.plan.folders[address]}/{path}", destination
 
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
+        # Each preview copies a target and needs a separate namespace. So if the project has previews, an error about
+        # the namespace `shop-dev` of the target `dev` suggests `shop-{{ target.metadata.name }}`.
+        has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
+        name_to_replace = self.plan.target.name if has_previews else None
         try:
-            managed = managed_namespaces(self.namespace_users(), self._declared.groups, self._target_name_in_fix())
+            managed = managed_namespaces(self.namespace_users(), self.plan.groups, name_to_replace)
         except NylError as error:
             problems.add(error)
             managed = ()
@@ -139,18 +142,12 @@ class TreeAssembly(Struct, frozen=True):
             manifest = namespace.manifest()
             yield f"{self._folder_of(namespace)}/{layout.manifest_path(manifest.identity)}", manifest
         overrides = {address: release.spec.application_override for address, release in self.releases.items()}
-        for manifest in catalog_objects(self._declared, overrides, managed, problems):
+        for manifest in catalog_objects(self.plan, overrides, managed, problems):
             yield layout.catalog_path(manifest.identity), manifest
-
-    def _target_name_in_fix(self) -> str | None:
-        """Return the name, such as `dev`, that an error's fix replaces to suggest `shop-{{ target.metadata.name }}`."""
-        # A target that is a template is copied for each preview, and each copy needs a separate namespace.
-        has_previews = any(target.is_template for target in self._declared.session.declarations.targets.values())
-        return self._declared.target.name if has_previews else None
 
     def namespace_users(self) -> Iterator[NamespaceUser]:
         """Yield, for each Release, the namespaces that it deploys to and the Namespace objects that it defines."""
-        for address, declared in self._declared.releases.items():
+        for address, declared in self.plan.releases.items():
             release = self.releases[address]
             destination = (declared.destination,) if declared.destination else ()
             namespaces = (*destination, *release.spec.additional_namespaces)
@@ -158,15 +155,15 @@ class TreeAssembly(Struct, frozen=True):
             yield NamespaceUser(address, declared.group, declared.document.location, namespaces, dict(authored))
 
     def _folder_of(self, namespace: ManagedNamespace) -> str:
-        return self._declared.folders[namespace.owner] if namespace.owner else layout.dedicated_folder(namespace.name)
+        return self.plan.folders[namespace.owner] if namespace.owner else layout.dedicated_folder(namespace.name)
 
     def _source_digests(self, problems: Problems) -> dict[str, str]:
         """Return the digest of each source file. They are published as a record of the tree's origin."""
-        local_files = dict(self._declared.sources())  # by path, starting with nyl.toml and the declarations
+        local_files = dict(self.plan.sources())  # by path, starting with nyl.toml and the declarations
         remote_files: dict[str, str] = {}  # by `@git/<url>@<commit>/<path>`
         local_links: dict[str, str] = {}  # by `@link/<path>`. The commit already determines a remote symlink.
         for address, release in self.releases.items():
-            remote = self._declared.remote.source(self._declared.releases[address].group)
+            remote = self.plan.remote.source(self.plan.releases[address].group)
             if remote is not None:
                 remote_files.update({remote.key(path): digest for path, digest in release.sources.items()})
                 continue
@@ -180,7 +177,7 @@ class TreeAssembly(Struct, frozen=True):
     def _rendering_warnings(self) -> tuple[Diagnostic, ...]:
         of_releases = (warning for release in self.releases.values() for warning in release.warnings)
         of_kinds = unknown_kinds(self.releases.values())
-        return tuple(dict.fromkeys((*self._declared.warnings, *self.inputs.warnings, *of_releases, *of_kinds)))
+        return tuple(dict.fromkeys((*self.plan.warnings, *self.inputs.warnings, *of_releases, *of_kinds)))
 
 
 def check_sources(sources: Iterable[str], problems: Problems) -> None:

@@ -139,7 +139,7 @@ def _defined_kind(manifest: Manifest) -> tuple[str, str] | None:
 
 
 def _removal(path: str, manifest: Manifest, old: TreeFiles, new: TreeFiles) -> _Removal:
-    application = old.owner(path)
+    application = old.application_syncing(path)
     successor = new.applications.get(application.file) if application else None
     return _Removal(path, manifest, application, successor)
 
