@@ -34,7 +34,7 @@ def approval_block(outcome: Outcome, *, qualified: bool) -> Block | None:
 
     With `qualified`, units are named as in `prod/db`.
     """
-    approvals = [value for value in map(_approve_argument, outcome.leaving_and_changed) if value]
+    approvals = [value for value in map(_approve_argument, outcome.leaving_then_changed) if value]
     if not approvals:
         return None
     report = outcome.section
@@ -57,7 +57,7 @@ def approval_hint(outcomes: Sequence[Outcome], workflow: str, *, is_pull_request
 
     `workflow` is the URL of the workflow that approves them. If it is '', name the Action's inputs instead.
     """
-    waiting = [each for each in outcomes if any(map(needs_approval, each.leaving_and_changed))]
+    waiting = [each for each in outcomes if any(map(needs_approval, each.leaving_then_changed))]
     if not waiting:
         return None
     needed = f"Some changes in {code_list(environments_of(waiting))} need approval"

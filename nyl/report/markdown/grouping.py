@@ -117,7 +117,7 @@ def group_environments(outcomes: Iterable[Outcome]) -> list[list[Outcome]]:
     """Put each environment in the first group that has one of its changes."""
     groups: list[_Group] = []
     for outcome in outcomes:
-        changes = {change_key(unit) for unit in outcome.leaving_and_changed}
+        changes = {change_key(unit) for unit in outcome.leaving_then_changed}
         group = next((group for group in groups if group.accepts(changes)), None)
         if group is None:
             groups.append(_Group([outcome], changes))

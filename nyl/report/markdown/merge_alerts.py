@@ -17,7 +17,7 @@ from nyl.report.markdown.approvals import needs_approval
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.escape import clipped, code
 from nyl.report.markdown.grouping import unit_name
-from nyl.report.markdown.outcomes import Outcome, changed_and_leaving
+from nyl.report.markdown.outcomes import Outcome, changed_then_leaving
 from nyl.units.outcomes import ResourceAction
 
 _MAX_ADDRESS_LENGTH = 200
@@ -25,14 +25,14 @@ _MAX_LISTED = 10
 _MAX_CHANGES_PER_UNIT = 3
 
 
-def pending_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool, deploys: bool) -> Block | None:
-    """Return an alert for the units whose teardown or destructive plan comes entirely from the branch `base`.
+def pending_units_alert(outcomes: Sequence[Outcome], base: str, *, qualified: bool, deploys: bool) -> Block | None:
+    """Return an alert for the units whose teardown or destructive plan is entirely pending.
 
     `outcomes` contains only that branch's pending work. `deploys` is false if no workflow deploys the project.
     """
     names_by_label: dict[str, list[str]] = {}
     for outcome in outcomes:
-        for unit in outcome.leaving_and_changed:
+        for unit in outcome.leaving_then_changed:
             if label := _pending_label(unit):
                 names_by_label.setdefault(label, []).append(unit_name(outcome.section.environment, unit, qualified))
     if not names_by_label:
@@ -53,14 +53,14 @@ def _pending_label(unit: UnitReport) -> str | None:
     if AlarmKind.RESOURCE in kinds or AlarmKind.SCRIPT in kinds:
         return "Destructions in"
     if AlarmKind.ACTION in kinds:
-        return "Actions in"
+        return "Actions in"  # Terraform's `action` blocks
     if AlarmKind.KEPT in kinds:
         return "Removals from the tree of"  # the published manifests, whose objects Argo CD keeps
     return None
 
 
-def pending_destructions_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
-    """Return an alert for the units that a pull request changes, but whose destructions `base` already plans."""
+def partly_pending_units_alert(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
+    """Return an alert for the units that the pull request changes, and that also have pending destructions."""
     bullets = []
     actions = set[ResourceAction]()
     for outcome in outcomes:
@@ -89,7 +89,7 @@ def unknown_cause_alert(outcomes: Sequence[Outcome], base: str, *, qualified: bo
     """Return an alert for the teardowns and destructive plans that nyl could not compare with the branch `base`."""
     names = []
     for outcome in outcomes:
-        for unit in changed_and_leaving(outcome):
+        for unit in changed_then_leaving(outcome):
             if unit.is_uncompared and (unit.verdict is Action.TEARDOWN or alarm_kinds(unit)):
                 names.append(unit_name(outcome.section.environment, unit, qualified))
     if not names:
@@ -100,10 +100,13 @@ def unknown_cause_alert(outcomes: Sequence[Outcome], base: str, *, qualified: bo
 
 
 def auto_merge_note(outcomes: Sequence[Outcome]) -> Block | None:
-    """Return a note about auto-merge, if merging a pull request can approve a loss of data that it causes."""
+    """Return a note about auto-merge, if merging a pull request can approve a loss of data that it causes.
+
+    If a person enables auto-merge before the plan is posted, no one has seen the loss, so it waits after the merge.
+    """
     # A merge deploys and approves nothing in an environment that awaits a promotion.
     deployed = (outcome for outcome in outcomes if not outcome.section.awaits_promotion)
-    if not any(_merge_approves_loss(unit) for outcome in deployed for unit in changed_and_leaving(outcome)):
+    if not any(_merge_approves_loss(unit) for outcome in deployed for unit in changed_then_leaving(outcome)):
         return None
     text = "> [!NOTE]\n> If this pull request merges automatically, approve it or enable auto-merge **after** you read "
     text += "this plan (if auto-merge is on, disable it first), "
@@ -112,14 +115,14 @@ def auto_merge_note(outcomes: Sequence[Outcome]) -> Block | None:
 
 
 def _merge_approves_loss(unit: UnitReport) -> bool:
-    # These units wait for an approval however the pull request is merged, as a teardown does in generated workflows.
+    # If the unit waits for an approval after any merge, auto-merge makes no difference.
     if unit.is_uncompared or needs_approval(unit):
         return False
     pending = unit.pending.resources if unit.pending else ()
-    own_losses = set(data_losses(unit.kind, unit.resources or ())).difference(pending)
-    return unit.verdict is Action.TEARDOWN or bool(own_losses)
+    new_losses = set(data_losses(unit.kind, unit.resources or ())).difference(pending)
+    return unit.verdict is Action.TEARDOWN or bool(new_losses)
 
 
 def _alert(text: str) -> Block:
-    """Give the alert the priority of the list of leaving units. If it is omitted, it counts as a warning."""
-    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+    """Create a block that is among the first to get space if the report exceeds its size limit."""
+    return Block.brief(Rank.LEAVING, text, Part.WARNINGS)

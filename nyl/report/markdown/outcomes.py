@@ -129,7 +129,7 @@ class Outcome(Struct, frozen=True, dict=True):
         return _sorted(unit for unit in self._staying if _category(unit) not in _UNCHANGED)
 
     @property
-    def leaving_and_changed(self) -> tuple[UnitReport, ...]:
+    def leaving_then_changed(self) -> tuple[UnitReport, ...]:
         """The leaving units, followed by the changed ones."""
         return (*self.leaving, *self.changed)
 
@@ -329,6 +329,6 @@ def _sort_key(unit: UnitReport) -> int:
     return _ORDER[_category(unit) if sorts_by_category else unit.verdict]
 
 
-def changed_and_leaving(outcome: Outcome) -> tuple[UnitReport, ...]:
+def changed_then_leaving(outcome: Outcome) -> tuple[UnitReport, ...]:
     """Return the changed units, and then the leaving ones."""
     return (*outcome.changed, *outcome.leaving)

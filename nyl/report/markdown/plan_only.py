@@ -55,7 +55,7 @@ def first_plan_note(report: Report) -> Block | None:
     elif units and all_have_source_commit:
         sentences.append("Every plan is empty, so a deployment would change nothing either.")
     # If the comment is too long, the note gets space as early as errors do. If omitted, it counts as a warning.
-    return Block.title(Rank.ERRORS, f"> [!NOTE]\n> {' '.join(sentences)} {_NEXT_STEP}", Part.WARNINGS)
+    return Block.brief(Rank.ERRORS, f"> [!NOTE]\n> {' '.join(sentences)} {_NEXT_STEP}", Part.WARNINGS)
 
 
 def _unchanged_units(report: Report) -> set[UnitAddress]:

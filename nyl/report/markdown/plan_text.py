@@ -1,7 +1,7 @@
 """Make a plan's text readable in a Markdown code block.
 
 `plan_fence` lets GitHub color the changed lines, by turning `  ~ size = 1 -> 2` into `!   size = 1 -> 2`. Terraform
-prints a multi-line string (*heredoc*) whole even if one line changes, so `fold_heredocs` hides the unchanged lines.
+prints a multi-line string (*heredoc*) whole even if one line changes, so `shorten_heredocs` hides the unchanged lines.
 """
 
 import re
@@ -89,7 +89,7 @@ class _Heredoc(NamedTuple):
         return [*run[:_CONTEXT], note, *run[-_CONTEXT:]]
 
 
-def fold_heredocs(plan: str, most: int) -> str:
+def shorten_heredocs(plan: str, most: int) -> str:
     """Hide unchanged lines, and then old values, while a plan exceeds `most` characters. New lines always remain."""
     if "<<-EOT" not in plan or not is_terraform_plan(plan):
         return plan
@@ -99,14 +99,14 @@ def fold_heredocs(plan: str, most: int) -> str:
     return plan
 
 
-def folds_well(plan: str) -> bool:
-    """Return whether folding removes most of a plan."""
+def is_mostly_heredocs(plan: str) -> bool:
+    """Return whether `shorten_heredocs` removes most of a plan."""
     half = len(plan) // 2
-    return len(fold_heredocs(plan, half)) < half
+    return len(shorten_heredocs(plan, half)) < half
 
 
 def _without_unchanged_lines(heredoc: _Heredoc) -> list[str]:
-    # The lines of a string that is added or removed as a whole have no markers either.
+    # If a string is added or removed as a whole, keep its lines. They look unchanged, because they have no markers.
     if heredoc.marker and not any(map(heredoc.is_edited, heredoc.lines)):
         return heredoc.lines
     lines: list[str] = []
@@ -117,7 +117,7 @@ def _without_unchanged_lines(heredoc: _Heredoc) -> list[str]:
 
 
 def _without_old_value(heredoc: _Heredoc) -> list[str]:
-    """A computed attribute, such as a Helm release's `metadata`, can repeat the whole old text above the edit."""
+    """Shorten a string that is removed or replaced, as in `EOT -> (known after apply)` for a Helm `metadata`."""
     if heredoc.marker == "-" or "EOT -> " in heredoc.closing:
         return heredoc.fold(heredoc.lines, "old line")
     return heredoc.lines

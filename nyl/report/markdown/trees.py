@@ -36,7 +36,7 @@ def is_tree(report: Report) -> bool:
 def tree_blocks(report: Report) -> Iterator[Block | None]:
     """Yield the headline, files edited outside nyl, changed files and diffs."""
     files = {kind: list(_paths(report, kind)) for kind in _FILE_CHANGES}
-    yield Block.title(Rank.HEADLINE, _tree_headline(report, files), Part.FILES)
+    yield Block.brief(Rank.HEADLINE, _tree_headline(report, files), Part.FILES)
     yield _edited_block(report.details.get("edited", ()))
     for kind in _FILE_CHANGES:
         yield _files_block(kind, files[kind])

@@ -14,7 +14,7 @@ from nyl.report.findings import is_denied, policy_sentences
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.escape import clipped, code, prose
 from nyl.report.markdown.grouping import policy_key, shared_name, shared_units, unit_name
-from nyl.report.markdown.outcomes import Outcome, changed_and_leaving
+from nyl.report.markdown.outcomes import Outcome, changed_then_leaving
 
 _MAX_TEXT_LENGTH = 200
 _MAX_NAMES = 10
@@ -23,7 +23,7 @@ _MAX_WARNING_TITLES = 20
 
 def policy_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | None:
     """Return one alert that lists the policies that did not pass. Their output is in the units' details."""
-    units = shared_units(outcomes, changed_and_leaving, policy_key)
+    units = shared_units(outcomes, changed_then_leaving, policy_key)
     # Denials come first, because a shortened alert loses its last items.
     denied_first = sorted(units, key=lambda shared: not is_denied(shared.unit))
     bullets = []
@@ -35,10 +35,8 @@ def policy_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | Non
         return None
     level = "CAUTION" if is_denied(denied_first[0].unit) else "WARNING"
     items = (f"> [!{level}]\n> **Policies that did not pass**\n>{bullets[0]}", *bullets[1:])
-    # A shortened report counts the `short_items` that do not fit. The text has no more, so `if_omitted` adds 0.
-    return Block.of_text(
-        Rank.ALARMS, "".join(items), if_omitted=(0, Part.POLICIES), short_items=items, item_kind=Part.POLICIES
-    )
+    # If the report is too long, it shows the `items` that fit, and counts the others as "2 policy results".
+    return Block.of_items(Rank.ALARMS, items, Part.POLICIES)
 
 
 def empty_states_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | None:
@@ -54,13 +52,13 @@ def empty_states_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block
     text = f"> [!WARNING]\n> **The Terraform state is empty** for {enumerated(names, _MAX_NAMES)}. That is expected "
     text += "for a new root module or environment. If the resources already exist, correct the backend or workspace "
     text += "before you deploy, or they will be created again."
-    return Block.title(Rank.ALARMS, text, Part.WARNINGS)
+    return Block.brief(Rank.ALARMS, text, Part.WARNINGS)
 
 
 def tool_warnings_block(outcomes: Sequence[Outcome]) -> Block | None:
     """Return an alert with the title of each warning that a tool printed, if any. The details have the whole text."""
     bullets = []
-    for shared in shared_units(outcomes, lambda outcome: outcome.leaving_and_changed, _warning_titles):
+    for shared in shared_units(outcomes, lambda outcome: outcome.leaving_then_changed, _warning_titles):
         for title in _warning_titles(shared.unit):
             bullets.append(f"\n> - {shared.label}: {prose(clipped(title, _MAX_TEXT_LENGTH))}")
     if not bullets:
@@ -68,8 +66,8 @@ def tool_warnings_block(outcomes: Sequence[Outcome]) -> Block | None:
     text = f"> [!WARNING]\n> **{counted(len(bullets), 'tool warning')}**\n>" + "".join(bullets[:_MAX_WARNING_TITLES])
     if len(bullets) > _MAX_WARNING_TITLES:
         text += f"\n> - and {len(bullets) - _MAX_WARNING_TITLES} more"
-    # With this rank, the alert gets space before the details. If it is omitted, the report counts the warnings.
-    return Block.of_text(Rank.APPROVALS, text, if_omitted=(len(bullets), Part.WARNINGS))
+    before_details = Rank.APPROVALS  # A report that is too long gives space to its blocks in the order of their ranks.
+    return Block.of_text(before_details, text, if_omitted=(len(bullets), Part.WARNINGS))
 
 
 def _warning_titles(unit: UnitReport) -> tuple[str, ...]:

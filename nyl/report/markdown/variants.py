@@ -17,7 +17,7 @@ from nyl.core.text import counted
 from nyl.engine.model.results import UnitReport
 from nyl.report.markdown.escape import code, fence, plain_lines
 from nyl.report.markdown.grouping import code_list
-from nyl.report.markdown.plan_text import fold_heredocs, is_terraform_plan, is_unified_diff
+from nyl.report.markdown.plan_text import is_terraform_plan, is_unified_diff, shorten_heredocs
 
 _MAX_DIFFERING_LINES = 30
 _TERRAFORM_HEADINGS = ("  # ", "Changes to Outputs:")
@@ -64,7 +64,7 @@ def new_inputs(unit: UnitReport) -> Hashable:
 
 def shortened(text: str, most: int) -> str:
     """Keep about `most` characters. First shorten a Terraform plan's multi-line strings, and then cut the middle."""
-    text = fold_heredocs(text, most)
+    text = shorten_heredocs(text, most)
     if len(text) <= most:
         return text
     ending = most // _ENDING_DIVISOR

@@ -5,7 +5,7 @@ import pytest
 from nyl.core import system
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
-from nyl.report.markdown.plan_text import fold_heredocs
+from nyl.report.markdown.plan_text import shorten_heredocs
 from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.markdown.workflow_approvals import WaitingUnit, with_plans
 from tests.units.terraform.modules import LOCAL, Module
@@ -57,23 +57,23 @@ def test_a_value_that_does_not_fit_keeps_its_edit_with_context(opening):
 @pytest.mark.parametrize("opening", ["+ values = <<-EOT", "+ <<-EOT", "~ values = 1 -> <<-EOT"])
 def test_a_new_value_is_never_folded(opening):
     text = plan(heredoc(100, opening=opening))
-    assert fold_heredocs(text, 0) == text
+    assert shorten_heredocs(text, 0) == text
 
 
 def test_a_long_edit_is_never_folded():
-    assert fold_heredocs(plan(heredoc(100, "\n          + ".join(["added"] * 50))), 0).count("added") == 50
+    assert shorten_heredocs(plan(heredoc(100, "\n          + ".join(["added"] * 50))), 0).count("added") == 50
 
 
 @pytest.mark.parametrize("form", [{"opening": "- old = <<-EOT"}, {"closing": "EOT -> (known after apply)"}])
 def test_an_old_value_is_folded_only_if_hiding_unchanged_lines_is_not_enough(form):
     text = plan(heredoc(100, **form), heredoc(100, "replicas: 0"))
-    assert "old lines" not in fold_heredocs(text, len(text) - 1)
-    assert "# (90 old lines hidden)" in fold_heredocs(text, len(text) // 2)
+    assert "old lines" not in shorten_heredocs(text, len(text) - 1)
+    assert "# (90 old lines hidden)" in shorten_heredocs(text, len(text) // 2)
 
 
 @pytest.mark.parametrize("text", [heredoc(100, "a"), plan(heredoc(100, "a", closing=""))], ids=["script", "truncated"])
 def test_other_text_is_not_folded(text):
-    assert fold_heredocs(text, 0) == text
+    assert shorten_heredocs(text, 0) == text
 
 
 @pytest.mark.parametrize(("count", "length"), [(4, 1800), (30, 300)])
