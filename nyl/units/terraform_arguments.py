@@ -9,9 +9,9 @@ PARTIAL = ("target", "target-file", "exclude", "exclude-file", "refresh-only", "
 SCOPE = (*PARTIAL, "replace", "destroy")
 """The Terraform options that select a plan's changes. `apply` accepts them with a saved plan, but ignores them."""
 STOPPING = (*SCOPE, "var", "var-file", "state", "backend-config", "from-module")
-"""The options that stop a Terraform unit if the user sets them in a variable that is not passed to the unit.
+"""nyl refuses to run a Terraform unit if `TF_CLI_ARGS` has one of these options, but is not passed to the unit.
 
-Without them, Terraform would make other changes than the user intended, or use another state.
+If it ran without the option, Terraform would make other changes than the user intended, or use another state.
 """
 _BOOLEAN_OPTIONS = ("refresh-only", "destroy", "allow-deferral", "refresh", "upgrade", "migrate-state")
 _FALSE_VALUES = ("0", "f", "false")

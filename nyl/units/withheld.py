@@ -9,12 +9,14 @@ in its `spec.env`, or in `runner.variables` in nyl.toml. The others are *withhel
 The checks run in this order:
 
 1. Before a unit starts, its driver's optional `check_before_start` method receives a `Start`, and returns a `Preflight`
-   with the withheld variables that matter to its tool. Only these can stop a unit. Scripts use `withheld_from_script`.
+   with the withheld variables that matter to its tool. Only these can be errors. Scripts use `withheld_from_script`.
 2. For every unit kind, `withheld_targets` finds the variables that select a cluster or account.
 3. If the unit fails, `withheld_in_output` finds any other variable that the tool's output mentions.
 
 Each finding is a `Withheld`, to which `Advisor` adds a fix. `database_warnings` checks all units of an environment
 together. Messages never contain a variable's value.
+
+A job can also *lack* a GitHub secret that the unit needs, as a plan job may. `Start.failure` then stops the unit.
 """
 
 import re
@@ -33,10 +35,7 @@ from nyl.project.units import RenderedUnit
 from nyl.units.admission import covers, requested_variables, withheld_secrets
 from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory
-from nyl.units.terraform_arguments import (
-    STOPPING,
-    options_in,
-)
+from nyl.units.terraform_arguments import STOPPING, options_in
 
 _SELECTORS_BY_TARGET = {
     "a Kubernetes cluster": (
@@ -187,7 +186,7 @@ def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[
         elif name.startswith("TF_CLI_ARGS"):
             options = options_in(value)
             enabled = [option for option in STOPPING if options.get(option)]
-            if enabled:
+            if enabled:  # These options stop a Terraform unit. A script only gets a warning.
                 yield Withheld.that(name, f"contains -{enabled[0]}")
 
 

@@ -107,7 +107,7 @@ def _build_project(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds
     check_defaults(config, kinds, used_kinds, problems)  # the [units.<Kind>] sections of nyl.toml
     supported = [unit for unit in units if (unit.api_version, unit.kind) in used_kinds]
     kubernetes = kubernetes_records(records)
-    # `Project.templates` raises these errors later.
+    # If an EnvironmentTemplate is invalid, only previews must fail. `Project.templates` raises its errors on access.
     templates = build_templates(resources.of_kind("EnvironmentTemplate", files.template_problems))
     return Project(
         config, environments, groups, repositories, supported, used_kinds, files, kubernetes, paths, policies, templates

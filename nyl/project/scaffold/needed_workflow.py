@@ -23,7 +23,7 @@ def needed_workflow(files: Mapping[str, bytes], project: Project) -> NeededWorkf
     if name is None:
         return None
     permissions = called_permissions(files, name, Location(project.config.file))
-    # A promoted environment does not deploy the branch that the workflow tests, so its approvals skip the call.
+    # If an environment receives promotions, nyl-approve skips ci.yml, which tests the branch and not that version.
     promoted = sorted(key for key, environment in project.environments.items() if environment.source.promotion_path)
     return NeededWorkflow(name, permissions, tuple(promoted))
 

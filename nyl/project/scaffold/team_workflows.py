@@ -102,14 +102,14 @@ class _CallCheck:
             self._check_keys(mapping)
             self._check_event_tests(mapping, workflow)
         jobs = [job for _, job in _entries(_at(workflow, "jobs"))]
-        for scope in (workflow, *jobs):
-            self._check_cancellation(scope)
+        for workflow_or_job in (workflow, *jobs):
+            self._check_cancellation(workflow_or_job)
         for job in jobs:
             self._check_dependencies(job, workflow)
             self._check_nested_call(job, workflow)
         if caller is None:
             self._check_explicit_permissions(workflow)
-        return combined_permissions(*(self._permissions(_at(scope, "permissions")) for scope in (workflow, *jobs)))
+        return combined_permissions(*(self._permissions(_at(each, "permissions")) for each in (workflow, *jobs)))
 
     def _parse(self) -> Node | None:
         try:
@@ -150,14 +150,17 @@ class _CallCheck:
             seen.add(_text(key))
 
     def _check_event_tests(self, mapping: Node, workflow: Node) -> None:
-        """Reject `if: github.event_name == 'push'` and the like. A called workflow sees the event of its caller."""
+        """Reject `if: github.event_name == 'push'` and the like. A called workflow sees the event of its caller.
+
+        In an approval, that is `workflow_dispatch`. The job would be skipped, and a commit that failed it deployed.
+        """
         # The fix excludes the workflow's other events instead, as in `github.event_name != 'pull_request'`.
         triggers = _names(_at(workflow, "on"))
         other_events = [event for event in triggers if event not in _CALLING_EVENTS] or ["pull_request"]
         replacement = " && ".join(f"github.event_name != '{event}'" for event in other_events)
         for key, value in _entries(mapping):
-            if _text(key) == "cancel-in-progress":  # there, the suggested replacement would cancel deployments
-                continue
+            if _text(key) == "cancel-in-progress":
+                continue  # The replacement is true in a deployment, so here it would let one cancel another.
             # GitHub evaluates all of an `if`, and only the `${{ ... }}` parts of other values.
             expressions = [_text(value)] if _text(key) == "if" else _EXPRESSION.findall(_text(value))
             for test in (test for expression in expressions for test in _push_only_tests(expression)):
@@ -167,8 +170,8 @@ class _CallCheck:
                     fix = "add `workflow_dispatch` to its list"
                 self._add(self._line_of(test, value), message, fix)
 
-    def _check_cancellation(self, scope: Node) -> None:
-        concurrency = _at(scope, "concurrency")
+    def _check_cancellation(self, workflow_or_job: Node) -> None:
+        concurrency = _at(workflow_or_job, "concurrency")
         if _is_true_in_a_deployment(_at(concurrency, "cancel-in-progress")):
             self._add(
                 _key_line(concurrency, "cancel-in-progress"),

@@ -104,7 +104,7 @@ class TemplateEngine:
 
     def insert(self, draft: str) -> Insertion:
         """Replace a draft's placeholders. Raises TemplateFailed if the result is too large."""
-        printed = self._printer.printed
+        printed = self._printer.printed  # all values that this engine has printed, so that cached drafts stay valid
         growth = sum(len(printed[int(match[1])].text) - len(match[0]) for match in PLACEHOLDERS.finditer(draft))
         self.check_size(len(draft) + growth)
         return Insertion(draft, printed, self._rules.scalars, self._rules.raw_hint)
@@ -201,7 +201,7 @@ class TemplateContext:
 
     def __init__(self, engine: TemplateEngine, context: Mapping[str, Any]) -> None:
         self._engine = engine
-        self._context = context
+        self._variables = context
         self._drafts: dict[str, str] = {}
         # Callers look up many lines of the same template in a row.
         self._last_rendering: _Rendering | None = None
@@ -248,7 +248,7 @@ class TemplateContext:
         self._engine.start()
         pieces = split_template(text)
         if pieces is None:
-            return self._engine.draft(text, self._context)
+            return self._engine.draft(text, self._variables)
         parts = [self._draft_piece(piece) for piece in pieces]
         self._engine.check_size(sum(map(len, parts)))
         return "".join(parts)
@@ -263,36 +263,38 @@ class TemplateContext:
     def _trace_lines(self, text: str) -> list[int]:
         """Return the source line of each line of the draft.
 
-        Several pieces can share a line of the draft, as `size: ` and `{{ values.size }}` do. Only the first piece adds
-        that line to the result.
+        If a loop in lines 2 to 4 prints line 3 twice, between the literal lines 1 and 5, the result has 3 twice.
         """
         pieces = split_template(text)
         if pieces is None:
-            return self._engine.template_lines(text, self._context)
-        lines: list[int] = []
-        newlines_before = 0
+            return self._engine.template_lines(text, self._variables)
+        source_lines: list[int] = []
+        newlines_so_far = 0
         for piece in pieces:
-            rendered = self._draft_piece(piece)
-            newlines = rendered.count("\n")
-            # `offsets` are the lines of `rendered` to add, counted from 0. Skip line 0 if an earlier piece added it.
-            first_offset = len(lines) - newlines_before
-            # If a tag's output ends with a newline or is empty, its last line is left for the next piece to add.
-            maps_last_line = piece.is_literal or (rendered and not rendered.endswith("\n"))
-            offsets = range(first_offset, newlines + 1 if maps_last_line else newlines)
-            if piece.is_literal:
-                lines += [piece.line + offset for offset in offsets]
-            elif offsets:
-                piece_lines = self._engine.template_lines(piece.text, self._context)
-                lines += [piece.line + piece_lines[offset] - 1 if piece_lines else piece.line for offset in offsets]
-            newlines_before += newlines
-        return lines
+            draft = self._draft_piece(piece)
+            # If pieces share a line of the draft, as `size: ` and `{{ values.size }}` do, the first one adds it.
+            continues_line = len(source_lines) > newlines_so_far
+            # If a tag's output ends with a newline or is empty, the next piece starts the following line.
+            starts_last_line = piece.is_literal or (draft and not draft.endswith("\n"))
+            newlines = draft.count("\n")
+            indexes = range(1 if continues_line else 0, newlines + 1 if starts_last_line else newlines)
+            source_lines += self._source_lines_in_piece(piece, indexes)
+            newlines_so_far += newlines
+        return source_lines
+
+    def _source_lines_in_piece(self, piece: Piece, indexes: range) -> list[int]:
+        """Return the source line for some lines of a piece's draft, which `indexes` counts from 0."""
+        if piece.is_literal or not indexes:
+            return [piece.line + index for index in indexes]
+        lines_in_piece = self._engine.template_lines(piece.text, self._variables)
+        return [piece.line + lines_in_piece[index] - 1 if lines_in_piece else piece.line for index in indexes]
 
     def _draft_piece(self, piece: Piece) -> str:
         if piece.is_literal:
             return piece.text
         if piece.text not in self._drafts:
             try:
-                self._drafts[piece.text] = self._engine.draft(piece.text, self._context)
+                self._drafts[piece.text] = self._engine.draft(piece.text, self._variables)
             except TemplateFailed as failure:
                 failure.line += piece.line - 1
                 raise
@@ -311,16 +313,19 @@ def _reject_includes(tree: nodes.Template) -> None:
 class _Dialect(NodeTransformer):
     """Restores the shell's `${#`, and makes `values.items` read the key `items`. `values.items()` stays a call."""
 
+    def visit_Call(self, node: nodes.Call) -> nodes.Node:
+        function = node.node
+        self.generic_visit(node)
+        node.node = function  # If `values.items` is called, undo its conversion to a key.
+        return node
+
     def generic_visit(self, node: nodes.Node, *args: Any, **kwargs: Any) -> nodes.Node:
-        """Transform a node. If its parent is a call, `args[0]` is the node of the called function."""
-        is_called = bool(args) and node is args[0]
-        called_child = node.node if isinstance(node, nodes.Call) else None
-        super().generic_visit(node, called_child)
+        super().generic_visit(node)
         if isinstance(node, nodes.TemplateData):
             node.data = node.data.replace(_HIDDEN_SHELL_LENGTH, _SHELL_LENGTH)
         elif isinstance(node, nodes.Const) and isinstance(node.value, str):
             node.value = node.value.replace(_HIDDEN_SHELL_LENGTH, _SHELL_LENGTH)
-        elif isinstance(node, nodes.Getattr) and hasattr(dict, node.attr) and not is_called:
+        elif isinstance(node, nodes.Getattr) and hasattr(dict, node.attr):
             return nodes.Getitem(node.node, nodes.Const(node.attr), node.ctx, lineno=node.lineno)
         return node
 

@@ -1,7 +1,8 @@
 """Split a Jinja template into pieces that can be compiled and rendered independently.
 
-For example, `size: {{ values.size }}` has the pieces `size: ` and `{{ values.size }}`. A template is not split if its
-pieces could interact, through `set`, macros or whitespace control.
+For example, `size: {{ values.size }}` has the pieces `size: ` and `{{ values.size }}`. Many files share such pieces,
+so each is compiled only once. A template is not split if its pieces could interact, through `set`, macros or whitespace
+control.
 """
 
 import re

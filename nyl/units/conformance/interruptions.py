@@ -35,18 +35,18 @@ class _InterruptionTest(Struct, frozen=True):
 
 
 def check_interruptions(
-    driver: Driver, unit: ResolvedUnit, trial: Trial, tried: Callable[[str, ToolFault], bool]
+    driver: Driver, unit: ResolvedUnit, trial: Trial, should_test: Callable[[str, ToolFault], bool]
 ) -> list[str]:
     """Inject faults into the driver's tool calls, and report wrong outcomes and failed recoveries.
 
-    `tried(step_name, fault)` returns whether to test that combination, such as a timeout during `execute`.
+    `should_test(step_name, fault)` returns whether to test that combination, such as a timeout during `execute`.
     """
     with trial.copied() as sandbox:
         outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
     if not isinstance(outcome, Succeeded):
         return [f"returns {outcome!r} without any injected fault"]
     receipt = ReceiptFacts(outcome.outputs, outcome.artifacts)
-    test = _InterruptionTest(driver, unit, receipt, trial, tried)
+    test = _InterruptionTest(driver, unit, receipt, trial, should_test)
     return [problem for step in trial_steps(driver, unit, receipt) for problem in _check_step(test, step)]
 
 
@@ -68,7 +68,7 @@ def _inject_faults(
     if not faults:
         return problems
     for call_number in range(1, _MAX_TOOL_CALLS + 1):
-        program = ""  # The first fault reveals which program this call runs.
+        program = ""  # MISSING is the last `ToolFault`, so an earlier fault reveals which program this call runs.
         for fault in faults:
             if fault is ToolFault.MISSING and program in tested_programs:
                 continue  # An earlier call has already tested that this program cannot be started.

@@ -20,7 +20,10 @@ from nyl.units.outcomes import Succeeded
 
 
 def find_secret_leaks(driver: Driver, unit: ResolvedUnit, trial: Trial) -> list[str]:
-    """Report leaks of a unit's secrets and sensitive outputs."""
+    """Report leaks of a unit's secrets and sensitive outputs.
+
+    In a temporary copy of the test setup `trial`, execute the unit once for a receipt, and then run each operation.
+    """
     with trial.copied() as sandbox, private_folder() as cache:
         outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
         if not isinstance(outcome, Succeeded):
@@ -49,7 +52,7 @@ def _step_leaks(unit: ResolvedUnit, sandbox: Trial, step: TrialStep) -> list[str
     masker = context.masker
     programs = [argv[0] for argv in context.started if masker.reveals(list(argv))]
     problems += [f"passes a secret to {program} as an argument" for program in dict.fromkeys(programs)]
-    if any(masker.reveals(line) for line in context.shown):
+    if any(masker.reveals(printed_line) for printed_line in context.shown):
         problems.append("prints a secret before it is masked")
     problems += [f"returns a secret in {name}" for name in _fields_with_secrets(masker, outcome)]
     return [f"{problem} (during {step.name})" for problem in problems]
