@@ -71,11 +71,6 @@ class Bound(Struct, frozen=True):
     carry: str | None = None
     """If `is_bound` is False, the missing carry file that would provide the value."""
 
-    @property
-    def is_file_missing(self) -> bool:
-        """Whether the binding reads a state file that does not exist yet."""
-        return not self.is_bound
-
 
 class SourceReader:
     """Reads one target's bindings, accumulating `provenance`, `state_files` and `warnings`."""
@@ -141,9 +136,8 @@ class SourceReader:
             carried = self._readers.carry(source.carry)
             if carried is not None:
                 self._state_files[source.path] = CarriedFile(source.path, carried)
-                document = self._document(
-                    carried_key(source.path), source.carry, lambda: carried, published_as=source.path
-                )
+                key = carried_key(source.path)
+                document = self._document(key, source.carry, lambda: carried, published_as=source.path)
                 return _select_value(binding, InputSource.CARRIED, document, source.pointer, source.carry)
         stored = self._read_state_file(source.path)
         if stored is None:
@@ -156,15 +150,13 @@ class SourceReader:
         document = self._document(publication_key(source.path), source.path, lambda: stored)
         return _select_value(binding, InputSource.PUBLICATION, document, source.pointer, source.path, _PUBLISHED)
 
-    def _document(
-        self, provenance_key: str, file: str, read: Callable[[], bytes], published_as: str | None = None
-    ) -> Any:
+    def _document(self, key: str, file: str, read: Callable[[], bytes], published_as: str | None = None) -> Any:
         """Parse a file once, and record its digest. The extension of `published_as` or `file` selects the format."""
-        if provenance_key not in self._documents:
+        if key not in self._documents:
             content = read()
-            self.provenance[provenance_key] = hashlib.sha256(content).hexdigest()
-            self._documents[provenance_key] = read_document(content, file, published_as)
-        return self._documents[provenance_key]
+            self.provenance[key] = hashlib.sha256(content).hexdigest()
+            self._documents[key] = read_document(content, file, published_as)
+        return self._documents[key]
 
     def _warn_if_branch_is_unknown(self) -> None:
         state = self._readers.state

@@ -27,13 +27,7 @@ from nyl.core.structs import replace
 from nyl.kubernetes.inputs.bindings import Binding, BindingContext, BindingParser
 from nyl.kubernetes.inputs.checks import check_bindings, invalid_input_error, missing_input_error, unit_binding_error
 from nyl.kubernetes.inputs.reading import Bound, InputSource, SourceReader
-from nyl.kubernetes.inputs.sources import (
-    InputSources,
-    input_digest,
-    input_key,
-    read_only_state_paths,
-    suspended_state_paths,
-)
+from nyl.kubernetes.inputs.sources import InputSources, input_digest, input_key, read_only_paths, suspended_paths
 from nyl.kubernetes.model.resources import InputDeclaration, ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.model.tree import CarriedFile
 
@@ -89,9 +83,9 @@ def resolve_inputs(
         for address, release in releases.items()
         if release.inputs
     }
-    read_only_paths = read_only_state_paths(context.target)
-    suspended_paths = suspended_state_paths(context.target, disabled_groups)
-    return replace(resolution.result(effective), read_state=read_only_paths, suspended_state=suspended_paths)
+    read_only = read_only_paths(context.target)
+    suspended = suspended_paths(context.target, disabled_groups)
+    return replace(resolution.result(effective), read_state=read_only, suspended_state=suspended)
 
 
 def resolve_release(
@@ -152,9 +146,10 @@ class _Resolution:
             if (address, name) in self.parser.failed:
                 continue  # The binding's error is already recorded.
             given = bound.get(name)
+            is_state_file_missing = given is not None and not given.is_bound
             if name in overrides:
                 inputs[name] = EffectiveInput(overrides[name], InputSource.OVERRIDE)
-            elif given is not None and not given.is_file_missing:
+            elif given is not None and not is_state_file_missing:
                 if given.is_known:  # An unresolved `fromUnit` binding has no value to check.
                     self._check_value(release, declaration, given)
                 inputs[name] = EffectiveInput(given.value, given.source, given.detail)

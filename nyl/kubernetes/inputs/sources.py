@@ -240,7 +240,7 @@ def publication_bindings(target: DeploymentTarget) -> Iterator[tuple[str, Mappin
                 yield key, raw["fromPublication"]
 
 
-def read_only_state_paths(target: DeploymentTarget) -> frozenset[str]:
+def read_only_paths(target: DeploymentTarget) -> frozenset[str]:
     """Return the paths of the read-only state files: those whose bindings have no carry file. Reads no file.
 
     If a user removes `carryFileFromWorktree` from a binding, nyl keeps the published file and stops owning it.
@@ -248,7 +248,7 @@ def read_only_state_paths(target: DeploymentTarget) -> frozenset[str]:
     return frozenset(fields["path"] for _, fields in publication_bindings(target) if not _has_carry_file(fields))
 
 
-def suspended_state_paths(target: DeploymentTarget, disabled_groups: Collection[str]) -> frozenset[str]:
+def suspended_paths(target: DeploymentTarget, disabled_groups: Collection[str]) -> frozenset[str]:
     """Return the paths of the carried state files whose ApplicationGroup is disabled. nyl keeps and still owns them."""
     return frozenset(
         fields["path"]

@@ -31,16 +31,11 @@ from nyl.kubernetes.declared.cluster_routes import ClusterRoute, SharedContext, 
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree
-from nyl.kubernetes.publication import conflict_fixes, shared_deletions
+from nyl.kubernetes.publication import neighbour_moves, shared_deletions
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
-from nyl.kubernetes.publication.neighbour_moves import (
-    departure_warnings,
-    owner_in_neighbour,
-    warn_about_moves,
-    will_republish_application,
-    will_republish_object,
-)
+from nyl.kubernetes.publication.conflict_fixes import move_or_exclude, rename_application, separate_objects
+from nyl.kubernetes.publication.neighbour_moves import will_republish_application, will_republish_object
 from nyl.kubernetes.publication.neighbours import NO_FILES, DeclaredTarget, Neighbour, was_for_another_cluster
 from nyl.kubernetes.publication.publish import update_warnings
 from nyl.kubernetes.publication.tree_update import TreeUpdate
@@ -118,7 +113,7 @@ class _Comparison(Struct, frozen=True):
                 conflicts = self._shared_objects(neighbour)
                 yield from self._soften_if_doubtful(conflicts, neighbour, neighbour.cluster_assumption)
                 yield from with_assumption(self._arrival_warnings(neighbour), neighbour.cluster_assumption)
-        yield from departure_warnings(self.deployed, self.new, self.neighbours)
+        yield from neighbour_moves.departure_warnings(self.deployed, self.new, self.neighbours)
 
     def _soften_if_doubtful(
         self, conflicts: Iterable[Diagnostic], neighbour: Neighbour, assumption: SharedContext | None
@@ -140,11 +135,8 @@ class _Comparison(Struct, frozen=True):
         """Check whether both targets have published the same Application or object, and will publish it again."""
         # The same file path means the same Application, because the path consists of its namespace and name.
         for file, application in neighbour.files.applications.items():
-            if (
-                file in self.deployed.paths
-                and file in self.new.paths
-                and will_republish_application(neighbour, application)
-            ):
+            is_ours_too = file in self.deployed.paths and file in self.new.paths
+            if is_ours_too and will_republish_application(neighbour, application):
                 return True
         return any(self._classify_conflict(neighbour, key) is _PublishedBy.BOTH for key in self._exclusive_objects())
 
@@ -165,7 +157,7 @@ class _Comparison(Struct, frozen=True):
             for key, found in neighbour.files.objects.items()
             if found.application.file in remaining and key.is_namespace
         }
-        yield from warn_about_moves(neighbour.files, new_owners, remaining, staying_namespaces)
+        yield from neighbour_moves.warn_about_moves(neighbour.files, new_owners, remaining, staying_namespaces)
 
     def _shared_applications(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         for file, application in self.new.applications.items():
@@ -177,16 +169,14 @@ class _Comparison(Struct, frozen=True):
             elif theirs is None and is_added and str(application) in neighbour.declared.application_names:
                 yield self._application_conflict(application, neighbour, _PublishedBy.NEITHER)
 
-    def _application_conflict(
-        self, application: TreeApplication, other: Neighbour, conflict: _PublishedBy
-    ) -> Diagnostic:
+    def _application_conflict(self, app: TreeApplication, other: Neighbour, conflict: _PublishedBy) -> Diagnostic:
         name = self.tree.target.name
-        location = Location.parse(self.tree.files[application.file].origin)
-        is_shared = conflict is _PublishedBy.BOTH
-        fix = conflict_fixes.rename_application(name, application, self.deployed, is_published_by_both=is_shared)
+        location = Location.parse(self.tree.files[app.file].origin)
+        by_both = conflict is _PublishedBy.BOTH
+        fix = rename_application(name, app, self.deployed, is_published_by_both=by_both)
         return Diagnostic(
             Code.APPLICATION_TAKEN,
-            f"{location}: DeploymentTarget {name} defines Application {application}, which DeploymentTarget "
+            f"{location}: DeploymentTarget {name} defines Application {app}, which DeploymentTarget "
             f"{other.name} ({other.declared.target.target.location}) also defines for the same Argo CD. "
             "With both catalogs, Argo CD alternates between the trees and deletes the objects of each.",
             fix,
@@ -202,14 +192,14 @@ class _Comparison(Struct, frozen=True):
                 conflicts.setdefault((found.application, conflict), {})[key] = self.tree.files[found.path]
         name = self.tree.target.name
         for (application, conflict), objects in conflicts.items():
-            other_owner = neighbour.describe(owner_in_neighbour(neighbour, next(iter(objects)), application))
-            is_shared = conflict is _PublishedBy.BOTH
-            fix = conflict_fixes.separate_objects(
-                name, objects, application, self.deployed, is_published_by_both=is_shared
-            )
+            other_owner = neighbour_moves.owner_in_neighbour(neighbour, next(iter(objects)), application)
+            by_both = conflict is _PublishedBy.BOTH
+            fix = separate_objects(name, objects, application, self.deployed, is_published_by_both=by_both)
             if conflict is _PublishedBy.NEIGHBOUR:
                 fix += f"; to move the objects instead, remove them from {neighbour.name} and publish that target first"
-            yield _object_conflict(objects, name, f"Application {other_owner}", fix, conflict.severity)
+            yield _object_conflict(
+                objects, name, f"Application {neighbour.describe(other_owner)}", fix, conflict.severity
+            )
 
     def _exclusive_objects(self) -> Iterator[ObjectKey]:
         return (key for key, found in self.new.objects.items() if _is_exclusive(key, self.tree.files[found.path]))
@@ -239,7 +229,7 @@ def _declared_by_both(first: DeclaredTarget, second: DeclaredTarget) -> Iterator
         other_owner = f"Release {first.objects[key].release.address} of DeploymentTarget {first.target.name}"
         group = f"ApplicationGroup {release.group.name} ({release.group.location})"
         name = second.target.name
-        fix = conflict_fixes.move_or_exclude(name, objects, release.destination or "", group)
+        fix = move_or_exclude(name, objects, release.destination or "", group)
         fix += f"; if only {name} is deployed so far, change {first.target.name} instead"
         yield _object_conflict(objects, name, other_owner, fix, Severity.ERROR)
 
@@ -272,8 +262,6 @@ def _object_conflict(
 
 
 def _unread_warning(neighbour: Neighbour, error: NylError) -> Diagnostic:
-    message = (
-        f"Cannot check whether DeploymentTarget {neighbour.name} deploys the same Applications or objects: "
-        f"{error.diagnostic.message}"
-    )
+    message = f"Cannot check whether DeploymentTarget {neighbour.name} deploys the same Applications or objects: "
+    message += error.diagnostic.message
     return Diagnostic(error.diagnostic.code, message, error.diagnostic.fix, Severity.WARNING)

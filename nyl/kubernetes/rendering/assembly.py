@@ -25,16 +25,11 @@ from nyl.kubernetes.model.layout import PLACEHOLDER, RenderedRelease
 from nyl.kubernetes.model.manifests import Manifest, digest_of
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree, path_collisions
+from nyl.kubernetes.rendering import tree_warnings
 from nyl.kubernetes.rendering.catalog_objects import catalog_objects
 from nyl.kubernetes.rendering.file_contents import CompiledContents, ReleaseBytes
 from nyl.kubernetes.rendering.release_conflicts import check_folders, check_includes, check_objects
 from nyl.kubernetes.rendering.selection import TargetReleases
-from nyl.kubernetes.rendering.tree_warnings import (
-    argocd_warnings,
-    kinds_of_unknown_scope,
-    unknown_kinds,
-    unused_manifests,
-)
 from nyl.kubernetes.sources.downloads import LINK
 from nyl.kubernetes.sources.filtered_files import unfiltered_warnings
 
@@ -65,8 +60,7 @@ class TreeAssembly(Struct, frozen=True):
             problems.add(problem)
         source_digests = self._source_digests(problems)
         problems.raise_any()
-        input_digests = self.inputs.provenance
-        all_digests = {**source_digests, **input_digests}
+        all_digests = {**source_digests, **self.inputs.provenance}  # `provenance` has the digests of the inputs.
         target = self.plan.target
         session = self.plan.session
         return RenderedTree(
@@ -81,8 +75,8 @@ class TreeAssembly(Struct, frozen=True):
             suspended_state=self.inputs.suspended_state,  # nor those that it published for groups that are now disabled
             warnings=(
                 *self._rendering_warnings(),
-                *argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
-                *unused_manifests(self.plan, all_digests.keys()),
+                *tree_warnings.argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
+                *tree_warnings.unused_manifests(self.plan, all_digests.keys()),
                 *unfiltered_warnings(session.unfiltered),  # files whose Git filter is not set up
             ),
             project=session.identity,  # lets publishing detect that it would overwrite another project's tree
@@ -119,7 +113,7 @@ class TreeAssembly(Struct, frozen=True):
         The search for duplicates assumes its Release's namespace, which is yielded with the path.
         """
         for address, release in self.releases.items():
-            unknown = kinds_of_unknown_scope([release])
+            unknown = tree_warnings.kinds_of_unknown_scope([release])
             if not unknown:
                 continue
             destination = self.plan.releases[address].destination or ""
@@ -176,7 +170,7 @@ class TreeAssembly(Struct, frozen=True):
 
     def _rendering_warnings(self) -> tuple[Diagnostic, ...]:
         of_releases = (warning for release in self.releases.values() for warning in release.warnings)
-        of_kinds = unknown_kinds(self.releases.values())
+        of_kinds = tree_warnings.unknown_kinds(self.releases.values())
         return tuple(dict.fromkeys((*self.plan.warnings, *self.inputs.warnings, *of_releases, *of_kinds)))
 
 

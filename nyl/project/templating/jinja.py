@@ -138,11 +138,8 @@ class TemplateEngine:
     def check_size(self, size: int) -> None:
         """Raise TemplateFailed if the rendered size exceeds the limit."""
         if size > self._rules.text_limit:
-            raise TemplateFailed(
-                1,
-                f"the output has more than {self._rules.text_limit:,} characters",
-                "simplify the template or reduce its output",
-            )
+            reason = f"the output has more than {self._rules.text_limit:,} characters"
+            raise TemplateFailed(1, reason, "simplify the template or reduce its output")
 
     def _compile(self, text: str, marked: bool) -> Template:
         try:
@@ -155,11 +152,8 @@ class TemplateEngine:
                 _mark_lines(tree)
             code = self._environment.compile(self._environment.limited(tree), filename=_FILE)
         except TemplateSyntaxError as error:
-            raise TemplateFailed(
-                error.lineno,
-                str(error.message),
-                f"write expressions as `{{{{ values.name }}}}`, and close every tag; {self._rules.raw_hint}",
-            ) from None
+            fix = f"write expressions as `{{{{ values.name }}}}`, and close every tag; {self._rules.raw_hint}"
+            raise TemplateFailed(error.lineno, str(error.message), fix) from None
         except RecursionError:
             raise TemplateFailed(1, "it is nested too deeply", "simplify the template") from None
         return Template.from_code(self._environment, code, self._environment.globals)
@@ -303,11 +297,8 @@ class TemplateContext:
 
 def _reject_includes(tree: nodes.Template) -> None:
     for node in tree.find_all(_LOADING_NODES):
-        raise TemplateFailed(
-            node.lineno,
-            f"`{type(node).__name__.lower()}` is not supported because templates cannot load other files",
-            "inline the text, or use a macro",
-        )
+        reason = f"`{type(node).__name__.lower()}` is not supported because templates cannot load other files"
+        raise TemplateFailed(node.lineno, reason, "inline the text, or use a macro")
 
 
 class _Dialect(NodeTransformer):
@@ -332,11 +323,8 @@ class _Dialect(NodeTransformer):
 
 def _mark_lines(tree: nodes.Template) -> None:
     for node in tree.find_all(nodes.TemplateData):
-        first, *rest = node.data.split("\n")
-        numbered = (
-            f"{_MARK_START}{node.lineno + offset}{_MARK_END}{line}" for offset, line in enumerate(rest, start=1)
-        )
-        node.data = "\n".join([f"{_MARK_START}{node.lineno}{_MARK_END}{first}", *numbered])
+        lines = enumerate(node.data.split("\n"), start=node.lineno)
+        node.data = "\n".join(f"{_MARK_START}{number}{_MARK_END}{line}" for number, line in lines)
 
 
 def _failed_line(traceback: TracebackType | None) -> int:

@@ -20,10 +20,8 @@ from nyl.units.outcomes import Succeeded
 
 
 def find_secret_leaks(driver: Driver, unit: ResolvedUnit, trial: Trial) -> list[str]:
-    """Report leaks of a unit's secrets and sensitive outputs.
-
-    In a temporary copy of the test setup `trial`, execute the unit once for a receipt, and then run each operation.
-    """
+    """Report leaks of a unit's secrets and sensitive outputs."""
+    # In a temporary copy of the test setup `trial`, execute the unit once for a receipt, and then run each operation.
     with trial.copied() as sandbox, private_folder() as cache:
         outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
         if not isinstance(outcome, Succeeded):
