@@ -39,11 +39,9 @@ _COMMIT = re.compile(r"(?<![A-Za-z])[A-Fa-f]{7,}(?![A-Za-z])")
 _FINAL_PUNCTUATION = re.compile(r"[,;:.!?]$")
 _OPENS_PARENTHESIS = re.compile(r"\([^()]+")
 _CLOSES_PARENTHESIS = re.compile(r"[^()]+\)")
+# The groups are `(` if it starts the word and otherwise '', the text, and the punctuation after it.
 _QUOTED = re.compile(r"((?<!\S)\(|)(?<![`\w])`([^`]+)`(\)?[,;:.!?]?)(?![`\w])")
-"""Text in backticks that touches no word or other backtick: "(`db`)," matches, and "my`db`s" does not.
-
-The groups are `(` if it starts the word and otherwise '', the text, and the punctuation after it.
-"""
+"""Text in backticks that touches no word or other backtick: "(`db`)," matches, and "my`db`s" does not."""
 _URL = re.compile(r"https?://[A-Za-z0-9][A-Za-z0-9._~:/?#\[\]@!$&'*+,;=%-]*")
 _TAB_WIDTH = 4
 
