@@ -29,7 +29,7 @@ def changed_stack_warnings(
     project: Project, enabled_units: Sequence[_UnitWithDirectory], changes: ChangedFiles
 ) -> Iterator[Diagnostic]:
     """Yield a warning for each changed stack file that has a block which no unit deploys."""
-    changed = _changed_stack_files(project, changes)
+    changed = _stack_files_to_check(project, changes)
     if not changed:
         return
     blocks = _stack_blocks(project, changes, changes.commit)
@@ -57,7 +57,7 @@ def removed_block_directories(changes: ChangedFiles) -> set[str]:
     if not changes.named(STACK_FILE):
         return set()
     project = changes.workspace.project_at(changes.commit)
-    changed = _changed_stack_files(project, changes)
+    changed = _stack_files_to_check(project, changes)
     new_directories = [PurePosixPath(block.directory) for block in _stack_blocks(project, changes, changes.commit)]
     removed = set()
     for block in _stack_blocks(project, changes, changes.base):
@@ -80,16 +80,16 @@ def _stack_blocks(project: Project, changes: ChangedFiles, commit: str) -> list[
     return [each for each in blocks if not is_in_other_project(project, tree, posixpath.dirname(each.stack_files[0]))]
 
 
-def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
-    """Return the changed stack files, except those read by a unit, such as a Command, that may deploy every block."""
+def _stack_files_to_check(project: Project, changes: ChangedFiles) -> set[str]:
+    """Return the changed stack files, except those that a non-Terraform unit reads: it may deploy every block."""
     changed = changes.named(STACK_FILE)
     if not changed:
         return changed
     for environment in project.environments.values():
-        for unit in project.render_adding(environment, Problems()).units.values():
-            # A Terraform unit deploys at most one of the file's blocks, so the others must still be checked.
+        valid_units = project.render_adding(environment, Problems()).units  # discards the errors of the others
+        for unit in valid_units.values():
             if is_terraform(unit):
-                continue
+                continue  # It deploys at most one of the file's blocks, so the others must still be checked.
             with suppress(NylError):  # its plan reports the error
                 changed -= changes.of_unit(unit)
     return changed

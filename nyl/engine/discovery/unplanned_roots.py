@@ -93,7 +93,8 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
         return False
 
     deleted_instances = [old for old in old_instances if old.directory in deleted_roots]
-    for directory in sorted(deleted_roots - {old.directory for old in deleted_instances if needs_no_warning(old)}):
+    covered_roots = {old.directory for old in deleted_instances if needs_no_warning(old)}
+    for directory in sorted(deleted_roots - covered_roots):
         message = f"This pull request deletes `{directory}`, but nyl plans no teardown for it, so its resources remain."
         fix = "unless the root has moved or its resources should stay, destroy them before you merge"
         yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING)
@@ -127,14 +128,12 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
         selecting = [each for each in project.environments.values() if each.selects(document.labels)]
         environments = selecting or list(project.environments.values())
         for environment in environments:
-            unit = None
-            if selecting:
-                unit = enabled_by_environment[environment.name].get(document.name)
+            unit = enabled_by_environment[environment.name].get(document.name) if selecting else None
             # Only enabled units have been rendered so far, so render a disabled or unselected one now.
             if unit is None and (spec := project.spec_of(document, environment)):
                 unit = rendered_unit(document, spec, kind)
             if unit is None:
-                continue
+                continue  # Its spec is empty or invalid.
             analysis = source_analysis(unit, driver)
             directory = sources.directory(unit)
             if analysis is not None and analysis.source.revision is None and directory is not None:

@@ -127,16 +127,16 @@ def unexported_variables(
 
 
 def unexported_requests(
-    non_inputs: Sequence[JobVariable], environments: Collection[str], spec: Mapping[str, Any], github: GitHubSettings
+    variables: Sequence[JobVariable], environments: Collection[str], spec: Mapping[str, Any], github: GitHubSettings
 ) -> Iterator[JobVariable]:
-    """Yield the jobs' other environment variables that a unit requests and nyl's jobs do not export.
+    """Yield the jobs' variables without `TF_VAR_` that a unit requests and nyl's jobs do not export.
 
-    `non_inputs` have their full names, such as `CLOUDFLARE_API_TOKEN`. `spec` includes the defaults from nyl.toml.
+    `variables` have their full names, such as `CLOUDFLARE_API_TOKEN`. `spec` includes the defaults from nyl.toml.
     """
-    set_from_github = {each.name for each in non_inputs if each.source}
+    set_from_github = {each.name for each in variables if each.source}
     requested = requested_variables(spec, set_from_github)
     unexported = {name for name in requested for environment in environments if name not in github.passed(environment)}
-    return (each for each in non_inputs if each.name in unexported and not is_reserved_variable(each.name))
+    return (each for each in variables if each.name in unexported and not is_reserved_variable(each.name))
 
 
 def _split_by_origin(variables: _ByName) -> tuple[_ByName, _ByName, _ByName]:
@@ -179,7 +179,7 @@ def _may_be_lacking(variable: JobVariable, root: RootModule, received: Collectio
 
 
 def _occurrences(set_by_jobs: Sequence[JobVariable], name: str, module_variables: Collection[str]) -> list[JobVariable]:
-    """Return the lines that set a variable, or else those without a value, such as `export TF_VAR_user`."""
+    """Return the lines that set a variable. If there are none, `export TF_VAR_user` still shows that a job uses it."""
     lowered = name.lower()
     # Some jobs convert upper-case names to lower case. `TF_VAR_TAG` therefore counts as `tag`, unless the module also
     # declares `TAG`.

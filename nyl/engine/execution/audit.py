@@ -17,14 +17,14 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
 
     `ended` has this run's results, and `inherited` the approvals imported from dead runs. Both are keyed by unit.
     """
-    forced = [name for name, result in sorted(ended.items()) if result.started.decision.forced]
+    reapplied = [name for name, result in sorted(ended.items()) if result.started.decision.forced]
     from_this_run = {name: record for name, result in ended.items() if (record := used_approval(facts, result))}
     approvals = dict(sorted({**inherited, **from_this_run}.items()))
     details: dict[str, object] = {}
     if repaired := drift_repaired(ended):
         details["driftRepaired"] = list(repaired)
-    if forced:
-        details["reapplied"] = {"units": forced, **facts.reapply}
+    if reapplied:
+        details["reapplied"] = {"units": reapplied, **facts.reapply}  # `reapply` has the keys `by` and `reason`
     if approvals:
         details["approvals"] = approvals
     return details

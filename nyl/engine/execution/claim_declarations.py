@@ -1,11 +1,14 @@
 """Read the claims that the units of all environments declare in a commit, and cache them for one run.
 
-Suppose that a run of `dev` deploys the commit `a1`, while HEAD is the newer `b2`. `dev/db` must not destroy a Terraform
-state that another unit declares in either commit, so `at_source_or_head` returns the declarations of both.
+The unit `dev/db` declares `{"db.tfstate": ABSENT}`: its claims map each resource to an id. Only a running driver can
+read that id, so a declaration has the placeholder `ABSENT`.
+
+Suppose that a run of `dev` deploys the source commit `a1`, while the newer `b2` is checked out as HEAD. `dev/db` must
+not destroy a Terraform state that another unit declares in either commit, so `at_source_or_head` reads both.
 """
 
 from collections.abc import Mapping
-from functools import cache, partial
+from functools import partial
 
 from nyl.core.diagnostics import NylError, Problems
 from nyl.engine.prepare.declared_claims import declared_claimants
@@ -23,23 +26,52 @@ class DeclaredClaims:
     def __init__(self, workspace: Workspace, environment: str) -> None:
         self._workspace = workspace
         self._environment = environment
-        self.at = cache(self._read_or_empty)
-        """Returns the units with claims that a commit declares, by environment, name and kind."""
-        self.at_source_or_head = cache(self._index_source_and_head)
-        """Returns the declarations at the source commit and at HEAD, indexed by resource."""
-        self.rendered_units = cache(self._render_units)
-        """Returns all of this environment's units at a commit, even those without claims or of a preview."""
+        self._units_by_commit: dict[str, Declarations] = {}
+        self._indexes: dict[tuple[str, Work], ClaimIndex] = {}
+        self._rendered: dict[str, Mapping[str, RenderedUnit]] = {}
+
+    def units_at(self, commit: str) -> Declarations:
+        """Return the units with claims that a commit declares, by environment, name and kind."""
+        if commit not in self._units_by_commit:
+            self._units_by_commit[commit] = self._read_or_empty(commit)
+        return self._units_by_commit[commit]
+
+    def is_declared(self, unit: Claimant, commit: str) -> bool:
+        """Return whether a commit declares a unit with claims and the same environment, name and kind."""
+        return unit.declaration in self.units_at(commit)
+
+    def at_source_or_head(self, source_commit: str, work: Work) -> ClaimIndex:
+        """Return the declarations that an execution or a teardown must respect, indexed by resource."""
+        if (source_commit, work) not in self._indexes:
+            head = self._workspace.head or source_commit
+            units = list(self.units_at(source_commit).values())
+            at_head = self.units_at(head) if head != source_commit else {}
+            for unit in at_head.values():
+                # An execution ignores its own environment at HEAD, where the same unit may have another name or kind.
+                if work is Work.TEARDOWN or unit.environment != self._environment:
+                    units.append(unit)
+            self._indexes[source_commit, work] = ClaimIndex(units)
+        return self._indexes[source_commit, work]
+
+    def rendered_units(self, commit: str) -> Mapping[str, RenderedUnit]:
+        """Return all of this environment's units at a commit, even those without claims or of a preview."""
+        if commit not in self._rendered:
+            project = self._workspace.partial_project_at(commit)
+            environment = project.environments.get(self._environment)
+            self._rendered[commit] = {} if environment is None else project.render_adding(environment, Problems()).units
+        return self._rendered[commit]
 
     def dropped_claims(self, script: Claimant, commit: str) -> list[str]:
-        """Return the claims of a recorded script that no unit declares any longer."""
-        recorded_names = script.claims or {}
-        still_claimed: dict[str, str | None] = {}
-        for other in self.at_source_or_head(commit, Work.EXECUTION).candidates(recorded_names):
-            still_claimed |= dict.fromkeys(other.claims or (), ABSENT)
+        """Return the resources that nyl's state records for a script, and that no unit declares any longer."""
+        recorded = script.claims or {}
+        declared: dict[str, str | None] = {}
+        for other in self.at_source_or_head(commit, Work.EXECUTION).candidates(recorded):  # those that may have one
+            declared |= dict.fromkeys(other.claims or (), ABSENT)
+        # The declarations leave out previews, so add this environment's scripts in case it is one.
         for unit in self.rendered_units(commit).values():
             if unit.kind == SCRIPT_KIND:
-                still_claimed |= rules.named_claims(unit.spec)
-        return [name for name in recorded_names if not rules.shared_resource({name: ABSENT}, still_claimed)]
+                declared |= rules.named_claims(unit.spec)
+        return [resource for resource in recorded if not rules.shared_resource({resource: ABSENT}, declared)]
 
     def _read_or_empty(self, commit: str) -> Declarations:
         workspace = self._workspace
@@ -51,23 +83,5 @@ class DeclaredClaims:
                 units = declared_claimants(project, content.folder, tree, workspace.driver_of)
                 workspace.declared_claims[commit] = {unit.declaration: unit for unit in units}
             except NylError:
-                # `nyl teardown` must work from state alone, even if the source is invalid or unavailable.
-                return {}
+                return {}  # `nyl teardown` must work from state alone, even if the source is invalid or unavailable.
         return workspace.declared_claims[commit]
-
-    def _index_source_and_head(self, source_commit: str, work: Work) -> ClaimIndex:
-        head = self._workspace.head or source_commit
-        units = list(self.at(source_commit).values())
-        if head != source_commit:
-            for unit in self.at(head).values():
-                # An execution ignores its own environment at HEAD, where the same unit may have another name or kind.
-                if work is Work.TEARDOWN or unit.environment != self._environment:
-                    units.append(unit)
-        return ClaimIndex(units)
-
-    def _render_units(self, commit: str) -> Mapping[str, RenderedUnit]:
-        project = self._workspace.partial_project_at(commit)
-        environment = project.environments.get(self._environment)
-        if environment is None:
-            return {}
-        return project.render_adding(environment, Problems()).units

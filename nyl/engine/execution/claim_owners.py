@@ -39,7 +39,7 @@ def owners_in_other_environments(states: States, environment: str) -> Mapping[st
         from nyl.engine.prepare.previews import states_outside_checkout
 
         # A pull request can hide an owner by editing or deleting its Environment. So also read the states that the
-        # default branch declares, and those of the other previews.
+        # default branch declares, and those of the other previews. They are keyed by label, not by name.
         found = states_outside_checkout(states, environment)
     found |= states.read_all(declared[name] for name in sorted(declared.keys() - {environment}))
     for name, location in undeclared_locations(states).items():
@@ -50,7 +50,7 @@ def owners_in_other_environments(states: States, environment: str) -> Mapping[st
             # Other errors mean that the branch holds no usable state, for example because the state was moved.
             if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
                 found[name] = error
-    # An uninitialized environment is included, so that the guard rereads it and notices its first run.
+    # An uninitialized environment is included, so that a later check rereads it and notices its first run.
     names = found.keys() | (declared.keys() - {environment})
     return {name: _index_owners(states, found.get(name)) for name in sorted(names)}
 

@@ -3,8 +3,8 @@
 Suppose that a run has --no-destroy, and the plan of `db` deletes a disk. `db` then changes nothing and awaits approval,
 and the report shows the plan and the reason. If a policy denies the plan, `db` fails instead.
 
-Some drivers submit their plan to nyl before their first effect, and wait for the answer. `apply_confirmed` runs those.
-For all others, `apply_after_separate_plan` first requests a plan, and then allows only a change with the same digest.
+Some drivers submit their plan to nyl before their first effect, and wait for the answer. For all others, nyl first
+requests a separate plan, and then allows only a change with the same digest.
 """
 
 from collections.abc import Callable
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 _Outcome = TypeVar("_Outcome")
 
 
-def apply_confirmed(
+def apply_with_submitted_plan(
     allowed: AllowedChange,
     context: UnitContext,
     unit: ResolvedUnit,
@@ -37,9 +37,9 @@ def apply_confirmed(
 ) -> _Outcome | AwaitingApproval:
     """Run the driver with `apply`, and check the plan that it submits.
 
-    `allowed` has the limits from options such as --no-destroy and --approve. `check` is installed as
-    `context.check_plan`, which receives the driver's plan. The driver's outcome does not include that plan, so `check`
-    keeps it in `permitted_plans` or `stopped_outcomes` for the report.
+    `allowed` is a `Permission` with the limits from options such as --no-destroy, or just an approved change digest.
+    The driver passes its plan to `context.check_plan`. Its outcome does not include that plan, so `check` keeps it in
+    `permitted_plans` or `stopped_outcomes` for the report.
     """
     from nyl.units.execution import sanitized_plan
 

@@ -64,7 +64,7 @@ class RunFacts(Struct, frozen=True):
     secret_variables: Callable[[], Collection[str]] = lambda: ()
     """Returns the names of the variables that have the value of a GitHub secret."""
     with_secret_versions: Callable[[str, Receipt], Receipt] = lambda _unit, receipt: receipt
-    """Adds the versions of a unit's SOPS secrets to its new receipt; see `rotations.py`."""
+    """Adds the versions of a unit's SOPS secrets to its new receipt, so that a later run notices a rotation."""
 
     def locate_secrets(self, values: Data) -> SecretRanges:
         """Return the positions of the known GitHub secrets in values that are about to be stored."""

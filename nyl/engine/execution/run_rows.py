@@ -24,54 +24,51 @@ from nyl.units.outcomes import Failed, Succeeded, Uncertain
 
 
 class RunEnd(Struct, frozen=True):
-    """The facts about a finished run that one unit's row needs."""
+    """How a run ended for one unit: its commit, and whether the unit did not start only because the run stopped."""
 
     source_commit: str
     unstarted: bool
-    """Whether the unit did not start only because the run stopped."""
 
 
 def reconcile_row(
-    unit: CheckedUnit, resolution: Resolution, outcome: RunOutcome, ledger: Ledger, end: RunEnd
+    unit: CheckedUnit, resolution: Resolution, run: RunOutcome, ledger: Ledger, end: RunEnd
 ) -> UnitReport:
-    """Report a unit's result in a reconcile. `outcome` is the whole run's."""
-    ended = outcome.ended.get(unit.name)
-    if ended is not None:
-        return _executed_row(unit, resolution, ledger, ended)
+    """Report a unit's result in a reconcile."""
+    execution = run.ended.get(unit.name)
+    if execution is not None:
+        return _executed_row(unit, resolution, ledger, execution)
     row = _unexecuted_row(unit, resolution, ledger, end.source_commit)
     if end.unstarted:
-        detail = why_not_started(outcome) or resolution.decision.reason
+        detail = why_not_started(run) or resolution.decision.reason
         row = replace(row, detail=detail, stop=Stop(Cause.RUN_STOPPED, detail, lifted_by=PLAIN_RECONCILE))
-    was_changed_by_dead_run = unit.name in ledger.takeover.touched
-    if was_changed_by_dead_run:
+    if unit.name in ledger.takeover.touched:  # a dead run has changed the unit
         row = _with_dead_run_result(row, resolution.status, ledger)
     return with_stopped_plan(row, ledger)
 
 
-def _executed_row(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, ended: Ended) -> UnitReport:
+def _executed_row(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, execution: Ended) -> UnitReport:
     """Report a unit that this run executed or inspected."""
-    row = finished_row(ended, unit.rendered.kind, recovers=unit_reports.reconcile_recovers(unit, resolution))
-    row = replace(row, execution_key=ended.started.document.execution_key, location=unit.rendered.location)
-    if not isinstance(ended.outcome, Succeeded):
-        # The receipt's outputs are those of an earlier execution.
-        return row
+    row = finished_row(execution, unit.rendered.kind, recovers=unit_reports.reconcile_recovers(unit, resolution))
+    row = replace(row, execution_key=execution.started.document.execution_key, location=unit.rendered.location)
+    if not isinstance(execution.outcome, Succeeded):
+        return row  # The receipt's outputs are those of an earlier execution.
     return replace(row, outputs=unit_reports.public_outputs(unit, ledger.observed_of(unit.name)))
 
 
-def finished_row(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
+def finished_row(execution: Ended, kind: str, *, recovers: bool) -> UnitReport:
     """Report an execution or teardown that finished in this run.
 
     Set `recovers` if the next reconcile would resolve an uncertain outcome itself, without `nyl recover`.
     """
-    outcome = ended.outcome
+    outcome = execution.outcome
     row = UnitReport(
-        ended.unit,
+        execution.unit,
         kind,
-        ended.result,
-        reason=ended.started.decision.reason,
-        detail=ended.error,
-        duration_ms=round(ended.seconds * 1000),
-        changed=ended.started.changed,
+        execution.result,
+        reason=execution.started.decision.reason,
+        detail=execution.error,
+        duration_ms=round(execution.seconds * 1000),
+        changed=execution.started.changed,
     )
     if isinstance(outcome, Succeeded):
         return replace(row, tool_warnings=outcome.warnings)
@@ -81,15 +78,15 @@ def finished_row(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
             category=str(outcome.category),
             retryable=outcome.retryable,
             tool_error=outcome.detail,
-            stop=failure_stop(ended.error, outcome.category, retryable=outcome.retryable),
+            stop=failure_stop(execution.error, outcome.category, retryable=outcome.retryable),
         )
     if isinstance(outcome, Uncertain) and outcome.category:
         # A category marks a retry as unsafe, as when Terraform could not save its state. It determines the fix.
-        return replace(row, stop=with_terraform_failure_flags(Stop(Cause.UNCERTAIN, ended.error), outcome.category))
-    if ended.result is Result.UNCERTAIN:
-        return replace(row, stop=unit_reports.uncertain_stop(ended.error, recovers=recovers))
-    if ended.result is Result.TEARING_DOWN:
-        return replace(row, stop=Stop(Cause.TEARDOWN_WAIT, ended.error))
+        return replace(row, stop=with_terraform_failure_flags(Stop(Cause.UNCERTAIN, execution.error), outcome.category))
+    if execution.result is Result.UNCERTAIN:
+        return replace(row, stop=unit_reports.uncertain_stop(execution.error, recovers=recovers))
+    if execution.result is Result.TEARING_DOWN:
+        return replace(row, stop=Stop(Cause.TEARDOWN_WAIT, execution.error))
     return row
 
 
@@ -111,15 +108,15 @@ def _unexecuted_row(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, s
     return row
 
 
-def why_not_started(outcome: RunOutcome) -> str:
+def why_not_started(run: RunOutcome) -> str:
     """Return why the run stopped starting ready units, or ""."""
-    if outcome.stopped_by is not None:
-        return f"--fail-fast stopped the run after {outcome.stopped_by}"
-    if outcome.cancelled:
+    if run.stopped_by is not None:
+        return f"--fail-fast stopped the run after {run.stopped_by}"
+    if run.cancelled:
         return "the run was cancelled before it started"
-    if outcome.expired:
+    if run.expired:
         return "the run's lease expired before the unit started"
-    if outcome.interruption is not None:
+    if run.interruption is not None:
         return "the run could not record the unit's start"
     return ""
 
@@ -129,8 +126,8 @@ def _with_dead_run_result(row: UnitReport, status: DecisionStatus, ledger: Ledge
     if status not in (DecisionStatus.CURRENT, DecisionStatus.READY):
         return row
     observed = ledger.observed_of(row.unit)
-    has_imported_receipt = status is DecisionStatus.CURRENT and row.unit in ledger.takeover.imported
-    if verdict := _dead_run_verdict(observed, imported=has_imported_receipt):
+    has_new_receipt = status is DecisionStatus.CURRENT and row.unit in ledger.takeover.imported
+    if verdict := _dead_run_verdict(observed, has_new_receipt=has_new_receipt):
         row = replace(row, verdict=verdict)
     condition = observed.condition if observed else None
     if condition is None:
@@ -145,10 +142,9 @@ def dead_run_row(
 ) -> UnitReport:
     """Report a unit that a dead run changed and that did not run again.
 
-    `has_new_receipt` says that the unit's receipt comes from the dead run. `fallback` is the verdict for a unit with
-    neither such a receipt nor a condition, such as PENDING_TEARDOWN.
+    `fallback`, such as PENDING_TEARDOWN, is the verdict if the dead run left neither a receipt nor a condition.
     """
-    result = _dead_run_verdict(observed, imported=has_new_receipt) or fallback
+    result = _dead_run_verdict(observed, has_new_receipt=has_new_receipt) or fallback
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
     if condition is not None:
@@ -167,18 +163,19 @@ def dead_run_row(
     return UnitReport(name, kind, result)
 
 
-def _dead_run_verdict(observed: ObservedUnit | None, *, imported: bool) -> Result | None:
+def _dead_run_verdict(observed: ObservedUnit | None, *, has_new_receipt: bool) -> Result | None:
     if observed is not None and observed.condition is not None:
         return Result.UNCERTAIN if observed.condition.state is ConditionState.UNCERTAIN else Result.FAILED
-    return Result.IMPORTED if imported else None
+    return Result.IMPORTED if has_new_receipt else None
 
 
 def with_stopped_plan(row: UnitReport, ledger: Ledger) -> UnitReport:
-    """If this run planned a unit but was not allowed to apply the plan, add that plan to the unit's row."""
-    row = replace(row, change_digest=ledger.replanned.get(row.unit))
+    """If this run planned a unit but was not allowed to apply the plan, add the plan and its digest to the row."""
+    unapproved_digest = ledger.replanned.get(row.unit)  # None unless the plan differs from the approved one
+    row = replace(row, change_digest=unapproved_digest)
     stopped = ledger.stopped.get(row.unit)
-    if stopped is None:  # also if the driver itself found an unapproved change, because it reports only the digest
-        return row
+    if stopped is None:
+        return row  # Either no plan was stopped, or the driver stopped it and reported only its digest.
     if plan := stopped.planned:
         row = replace(row, changes=plan.text, change_sections=plan.sections)
         row = replace(row, resources=plan.resources, destructions=plan.destructions)

@@ -286,11 +286,11 @@ class Scheduler:
     def _start_unless_prevented(self, name: str, started: Started, wave: _Wave) -> None:
         """Start a unit, unless the wave has stopped or the unit is held. A held unit may still unblock consumers."""
         ledger = wave.agenda.ledger
-        if name in ledger.holds:
-            # `nyl hold` has sent this run a hold for the unit. The push saw it, and left out the start record.
-            self._decide_and_queue(name, wave)
+        push_saw_hold = name in ledger.holds  # `nyl hold` has sent it to this run
+        if push_saw_hold:
+            self._decide_and_queue(name, wave)  # The push left out the start record, so there is none to revoke.
         elif wave.stopped or ledger.is_held(name):
-            # The push wrote the start record. It does not see a hold in nyl's state or under the unit's former name.
+            # If the wave has stopped, or the hold is in nyl's state or under a former name, the push wrote the record.
             self._revoke_start_record(name)
             self._decide_and_queue(name, wave)
         else:
@@ -307,7 +307,7 @@ class Scheduler:
             withdrawn=frozenset(self._revoked_start_records),
             approvals=approvals,
             shortens=True,  # the deadline may move closer, so that a killed job blocks other runs for less time
-            later=partial(_take_new_successes, wave),
+            later=partial(_take_new_successes, wave),  # results to save locally if the remote is unreachable
         )
         self._has_unpushed_changes = False
         if not self._send_batch(batch, wave.agenda.ledger):

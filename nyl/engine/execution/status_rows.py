@@ -45,7 +45,7 @@ def status_row(
         return row
     if state is UnitState.FAILED:
         row = replace(row, category=condition.category, retryable=condition.retryable)
-    # If the row has no stop yet, the next reconcile retries the unit. Add a stop anyway, to explain the failure.
+    # `stop` says why a unit does not proceed. If the next reconcile recovers it, add one anyway to explain the failure.
     return replace(row, stop=row.stop or condition_stop(condition, recovers=True))
 
 
@@ -84,10 +84,11 @@ def _status_reason(resolution: Resolution, observed: ObservedUnit | None, state:
         return f"{condition.reason}; the next reconcile retries it"
     failed_with_other_inputs = condition is not None and condition.execution_key != resolution.key
     if state is UnitState.AWAITING_APPROVAL and failed_with_other_inputs:
-        # The first clause would be printed as "its inputs changed after the last execution failed". People look for the
-        # error in a status, so `str` selects its long form, "the last execution failed and may be retried: ERROR".
+        # People look for the error in a status, so use the long form: "the last execution failed and may be retried:
+        # ERROR". Reports shorten the clause to "its inputs changed after the last execution failed", unless it is text.
         retry_clause, *others = clauses_of(resolution.decision.reason)
-        return Clauses(str(retry_clause), *others)
+        long_form = str(retry_clause)
+        return Clauses(long_form, *others)
     has_never_run = receipt is None and condition is None
     if state is UnitState.READY and has_never_run:
         return ""

@@ -1,11 +1,12 @@
 """Give the scheduler the units to execute, and turn their outcomes into checkpoints.
 
-Suppose that `db` is ready, and that `app` depends on it. The scheduler calls the methods of `Executions` in this order:
+`Executions` is the scheduler's *agenda* in a reconcile. Suppose that `db` is ready, and that `app` depends on it:
 
-1. `ready` returns `db`. `begin` builds its start record, and the function that executes it.
-2. `checkpoint` turns its outcome into a receipt or a condition.
-3. `advance` asks the `Resolver`, which decides each unit's status, and finds that `app` is ready now.
-4. Once no unit is running, `renew` updates the status of the remaining units.
+1. `ready` returns `db`.
+2. `begin` builds its start record, a `DesiredUnit`. The scheduler stores that in the ledger, and executes `db`.
+3. `checkpoint` turns the outcome into a receipt or a condition.
+4. `advance` asks the `Resolver`, which decides each unit's status, and finds that `app` is ready now.
+5. Once no unit is running, `renew` updates the status of the remaining units.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -41,10 +42,7 @@ class Executor(Protocol):
     def __call__(
         self, unit: CheckedUnit, document: DesiredUnit, receipt: ReceiptFacts, permission: Permission, /
     ) -> Outcome:
-        """Execute a unit. Never raises.
-
-        `receipt` has the results of its previous execution. `permission` limits what its plan may do.
-        """
+        """Execute a unit within `permission`, given its previous results in `receipt`. Never raises."""
 
 
 class Executions(Struct, frozen=True):
@@ -58,12 +56,11 @@ class Executions(Struct, frozen=True):
     stops_at_waits: bool = False
     """Whether to start no more units once one awaits approval (--fail-fast)."""
     claims: ClaimGuard | None = None
-    """`begin` requests a unit's claims here and reserves them in the start record. `checkpoint` stores the result."""
     probe: Callable[[DesiredUnit, ObservedUnit | None], Claims | Failed] | None = None
     """For a preview: reads a new unit's claims from its Terraform state, so that it adopts no existing resources."""
     is_preview: bool = False
     _replaced_documents: dict[str, DesiredUnit | None] = {}
-    """Each unit's desired document from before `begin`. `checkpoint` needs it when the unit ends."""
+    """For each unit, the entry in the ledger that its start record replaces."""
     _producer_receipts: dict[str, list[Receipt]] = {}
     """For each unit, the receipts of the producers whose Terraform states it may read, as they were at `begin`."""
 
@@ -73,7 +70,7 @@ class Executions(Struct, frozen=True):
         return self.resolver.ledger
 
     def total(self, ended: Collection[str]) -> int:
-        """Return the number of units in the environment."""
+        """Return the number of units in the environment. Unlike a teardown, an execution does not change it."""
         return len(self.units)
 
     def done(self, ended: Collection[str]) -> int:
@@ -90,27 +87,12 @@ class Executions(Struct, frozen=True):
         return names
 
     def _may_run(self) -> Iterator[CheckedUnit]:
-        """Yield the selected units without a current (`readable`) receipt, even if they still wait for a producer."""
+        """Yield the selected units without a current receipt, even if they still wait for a producer."""
         for name, resolution in self.resolver.resolutions.items():
             is_selected = not self.only or name in self.only
-            if is_selected and not resolution.decision.readable:
+            has_current_receipt = resolution.decision.readable
+            if is_selected and not has_current_receipt:
                 yield self.units[name]
-
-    def advance(self, name: str) -> Unblocked:
-        """Decide again on a unit and on the consumers that waited only for it, and return those that are ready."""
-        # If deciding on a consumer is slow, as with a `fingerprint` program, that work is left to a worker thread.
-        decisions, slow_work = self.resolver.advance(name)
-        unblocked = Unblocked(deferred=slow_work)
-        for unit, decision in decisions.items():
-            is_selected = self.only is None or unit in self.only
-            # An uncertain unit must be inspected first, or the execution could repeat effects that were applied.
-            if decision.inspecting or not is_selected:
-                continue
-            if decision.status is DecisionStatus.READY:
-                unblocked.ready.append(unit)
-            elif decision.status is DecisionStatus.AWAITING_APPROVAL:
-                unblocked.stops = self.stops_at_waits  # tells the scheduler to start no more units
-        return unblocked
 
     def begin(self, name: str) -> Started:
         """Build a unit's start record, reserve its claims, and return the function that executes it."""
@@ -120,26 +102,26 @@ class Executions(Struct, frozen=True):
         observed = self.ledger.observed_of(name)
         self._replaced_documents[name] = previous
         self._producer_receipts[name] = self._receipts_of_read_states(unit, resolution)
-        document = self._start_record(unit, resolution, previous, observed)
-        document, probe_failure = self._reserve_claims(document, previous, observed)
+        start_record = self._start_record(unit, resolution, previous, observed)
+        start_record, probe_failure = self._reserve_claims(start_record, previous, observed)
         if self.is_preview and not self._is_refused(name):
             # A failed script may have created resources. Keep a copy of its spec, so that the preview can remove them.
-            document = with_teardown_copy(document, observed)
+            start_record = with_teardown_copy(start_record, observed)
         decision = resolution.decision
         # Combine the unit's approval, if any, with the run's `limit`, such as the reviewed changes of --plan.
         permission = with_approval(approval=decision.approval, limit=decision.limit)
         # After drift or with --reapply, the decision asks the driver to revert manual changes too.
-        receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=decision.restores)
+        receipt = replace(self.ledger.facts_of(name), uid=start_record.unit.uid, drifted=decision.restores)
         input_changes = input_changes_of(unit, resolution, self.ledger)
 
         def run() -> Outcome:
-            outcome = probe_failure or self.execute(unit, document, receipt, permission)
+            outcome = probe_failure or self.execute(unit, start_record, receipt, permission)
             # A unit that failed before its first effect left nothing for a person to check, so the next run retries it.
             if isinstance(outcome, Failed) and not outcome.started:
                 return replace(outcome, retryable=True)
             return outcome
 
-        return Started(self.facts.environment, unit, document, decision, run, input_changes)
+        return Started(self.facts.environment, unit, start_record, decision, run, input_changes)
 
     def _receipts_of_read_states(self, unit: CheckedUnit, resolution: Resolution) -> list[Receipt]:
         addresses = read_producers(unit.rendered, self.facts.environment)
@@ -149,38 +131,37 @@ class Executions(Struct, frozen=True):
     def _start_record(
         self, unit: CheckedUnit, resolution: Resolution, previous: DesiredUnit | None, observed: ObservedUnit | None
     ) -> DesiredUnit:
-        """Return the unit's desired document, with the facts that later runs need even if this run is killed."""
-        document = records.desired_document(self.facts, unit, resolution, previous)
+        """Return the unit as it is about to run, with the facts that later runs need even if this run is killed."""
+        start_record = records.desired_document(self.facts, unit, resolution, previous)
         # Mark where the spec's values contain GitHub secrets, so that a job without those secrets can still mask them.
-        document = records.with_secret_ranges(self.facts, document)
+        start_record = records.with_secret_ranges(self.facts, start_record)
         # Add the last success and the attempts since, because the resources of each may exist.
-        document = with_attempts(document, previous, observed)
+        start_record = with_attempts(start_record, previous, observed)
         # A rollback must not take a unit with `forwardOnly: true` behind the commit of its receipt, so add that commit.
         previous_commit = forward_only_commit(unit.rendered.spec, previous, observed, unit.driver)
         if previous_commit is not None:
-            document = replace(document, previous_commit=previous_commit)
-        return document
+            start_record = replace(start_record, previous_commit=previous_commit)
+        return start_record
 
     def _reserve_claims(
-        self, document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None
+        self, start_record: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None
     ) -> tuple[DesiredUnit, Failed | None]:
         """Return the start record with the claims that it reserves, and the failure if the probe could not read them.
 
-        1. In a preview, `probe` reads which resources the unit's Terraform state has.
-        2. `claims.request` checks that no other unit owns the unit's resources, and keeps its answer as a `Request`.
-        3. If the claims are refused, the executor later finds that answer, and fails the unit.
+        `claims.request` keeps its answer as a `Request`. Suppose that `db` wants the Terraform state `db.tfstate`:
+
+        * If no other unit owns it, the start record reserves it, and `checkpoint` later stores it with the result.
+        * If `prod/db` owns it, nothing new is reserved. `execute` reads the refusal, and fails without any effect.
         """
-        probed = None
-        if self.probe:
-            probed = self.probe(document, observed)
+        probed = self.probe(start_record, observed) if self.probe else None
         if isinstance(probed, Failed):
             previous_claims = previous.claims if previous else None
-            return replace(document, claims=previous_claims or {}), probed
+            return replace(start_record, claims=previous_claims or {}), probed
         if self.claims:
-            request = self.claims.request(document, Work.EXECUTION, self.ledger, self.facts.source_commit, probed)
+            request = self.claims.request(start_record, Work.EXECUTION, self.ledger, self.facts.source_commit, probed)
             if request:
-                return replace(document, claims=request.reserved), None
-        return document, None
+                return replace(start_record, claims=request.reserved), None
+        return start_record, None
 
     def _claim_request(self, name: str) -> Request | None:
         return self.claims.requests.get(name) if self.claims else None
@@ -238,6 +219,22 @@ class Executions(Struct, frozen=True):
         receipt = with_state_changes(receipt, outcome, started.decision, previous, observed, producers)
         return replace(result, observed=replace(result.observed, receipt=receipt))
 
+    def advance(self, name: str) -> Unblocked:
+        """Decide again on a unit and on the consumers that waited only for it, and return those that can continue."""
+        # If deciding on a consumer needs slow work, such as a `fingerprint` program, defer that to a worker thread.
+        decisions, slow_work = self.resolver.advance(name)
+        unblocked = Unblocked(deferred=slow_work)
+        for unit, decision in decisions.items():
+            is_selected = self.only is None or unit in self.only
+            # An uncertain unit must be inspected first, or the execution could repeat effects that were applied.
+            if decision.inspecting or not is_selected:
+                continue
+            if decision.status is DecisionStatus.READY:
+                unblocked.ready.append(unit)
+            elif decision.status is DecisionStatus.AWAITING_APPROVAL:
+                unblocked.stops = self.stops_at_waits  # tells the scheduler to start no more units
+        return unblocked
+
     def renew(self, names: Iterable[str]) -> None:
         """Decide again on the units and their consumers, with this run's results."""
         self.resolver.renew(names)
@@ -257,14 +254,12 @@ def resolve_again(resolver: Resolver, outcome: RunOutcome, ledger: Ledger) -> No
 
 
 def _with_claims(observed: ObservedUnit, request: Request, outcome: AnyOutcome) -> ObservedUnit:
-    """Store the claims that a unit requested at `begin`, `request.wanted`, if it may have created their resources."""
-    # If the claims were refused, the condition names the unit that owns the resource.
-    observed = request.with_owner(observed)
+    """Store the claims that a unit wanted, if it may have created their resources."""
+    observed = request.with_owner_in_condition(observed)  # only if the claims were refused
     if _failed_before_effects(outcome):
         return observed
-    # Even a failed unit may have created the resources, if its driver got far enough to report them.
-    driver_reported_resources = request.confirmed
-    if driver_reported_resources or isinstance(outcome, Succeeded):
+    # Even a failed unit may have created the resources, if its driver got far enough to confirm its claims.
+    if request.confirmed or isinstance(outcome, Succeeded):
         return replace(observed, claims=request.wanted)
     return observed
 

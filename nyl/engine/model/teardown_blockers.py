@@ -18,8 +18,8 @@ class Consumer(Struct, frozen=True):
     is_tombstone_with_retain: bool = False
     """Whether the consumer is a tombstone in another environment, and was recorded with `deletionPolicy: Retain`.
 
-    No reconcile removes such a tombstone. Other tombstones may be temporary: if an environment deploys a hotfix commit
-    that lacks `app`, it can deploy `app` again later.
+    This tombstone stays, because no reconcile removes it. A hotfix commit that lacks `app` also leaves a tombstone,
+    without that policy, but a later reconcile can deploy `app` again.
     """
     resource: str | None = None
     """The producer's resource that the consumer's files in the source commit read, if any."""

@@ -42,8 +42,8 @@ EXECUTIONS = (Action.EXECUTE, Action.AWAIT_APPROVAL)
 _PLANNED_TEARDOWNS = (
     TeardownStatus.READY,
     TeardownStatus.UNAPPROVED,
-    TeardownStatus.UNREADY,  # It would be incomplete, and so needs --allow-incomplete.
-    TeardownStatus.BEHIND,  # Its consumers are removed too, and are torn down first.
+    TeardownStatus.UNREADY,  # It needs --allow-incomplete, but its plan can still be shown.
+    TeardownStatus.BEHIND,  # It only waits for the teardowns of its consumers in the same run.
 )
 
 
@@ -61,7 +61,6 @@ class Plannable(Struct, frozen=True):
     policy_subject: "Project | DesiredUnit | None" = None
     """Declares the policies that check the plan: the project, or for a teardown the recorded unit. None skips them."""
     receipt: ReceiptFacts | None = None
-    """The unit's last receipt. For an execution, `drifted` instead tells the driver to revert manual changes."""
     is_teardown: bool = False
 
 
@@ -82,8 +81,8 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
     """Prepare the plan of a resolved unit's execution."""
     prepared = survey.prepared
     checkouts = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
-    reverts_manual_changes = resolution.decision.restores  # True for a drift repair, and with --reapply.
-    receipt = replace(survey.ledger.facts_of(unit.name), drifted=reverts_manual_changes)
+    # For a drift repair and with --reapply, `receipt.drifted` tells the driver to revert manual changes.
+    receipt = replace(survey.ledger.facts_of(unit.name), drifted=resolution.decision.restores)
     spec = resolution.resolved_spec or {}
 
     def run_plan(context: "UnitContext") -> PlanOutcome:
@@ -133,15 +132,14 @@ def _needs_teardown_plan(workspace: Workspace, document: DesiredUnit, observed: 
     if driver is None or Capability.PLAN not in driver.capabilities(document.resolved_spec):
         return False
     # A teardown that has already started is planned again only if a person has repaired the unit with `nyl exec`.
-    has_manual_repair = repair_of(observed) is not None
-    return has_manual_repair or not is_in_progress(document)
+    return repair_of(observed) is not None or not is_in_progress(document)
 
 
-def _plannable_teardown(recorded: RecordedUnit | NylError, deletions: Deletions) -> Plannable | Failed:
-    if isinstance(recorded, NylError):
-        return Failed(FailureCategory.START, retryable=True, message=recorded.diagnostic.message.rstrip("."))
-    unit = recorded.unit
-    document = recorded.document
+def _plannable_teardown(loaded: RecordedUnit | NylError, deletions: Deletions) -> Plannable | Failed:
+    if isinstance(loaded, NylError):
+        return Failed(FailureCategory.START, retryable=True, message=loaded.diagnostic.message.rstrip("."))
+    unit = loaded.unit
+    document = loaded.document
     receipt = deletions.ledger.facts_of(unit.name)
 
     def run_plan(context: "UnitContext") -> PlanOutcome:
@@ -154,7 +152,7 @@ def _plannable_teardown(recorded: RecordedUnit | NylError, deletions: Deletions)
         from nyl.engine.execution.new_claims import ClaimFinder
 
         commit = deletions.source_commit
-        # Unlike `claims.request`, this uses the finder to check that a new unit is not `cache` under another name.
+        # A new unit may be `cache` under another name, so `ClaimFinder` asks its driver which resources it would use.
         executor.claims.plan_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))
 
     # As in a run, the policies do not check a teardown again after it has removed a part of the unit.
@@ -162,7 +160,7 @@ def _plannable_teardown(recorded: RecordedUnit | NylError, deletions: Deletions)
     policy_subject = None if has_removed_part else document
     return Plannable(
         unit,
-        recorded.place,
+        loaded.checkouts,
         run_plan,
         request_claims=request_claims,
         policy_subject=policy_subject,

@@ -1,7 +1,8 @@
 """Warn about units whose files may have changed because nyl was upgraded from 0.2.0 or older.
 
-Those versions checked out little more than a unit's inputs, and could omit .gitattributes. Suppose that this file sets
-`eol=crlf`. An unchanged script was then deployed with LF, but now has CRLF, and its unit appears to have drifted.
+Suppose that a unit has `source: {path: vpc}`, and that the repository's top-level .gitattributes sets `eol=crlf`.
+Those versions checked out little more than `vpc/`, so they deployed `vpc/setup.sh` with LF. Today's checkout is like a
+`git clone`, and applies all attributes. The unchanged script now has CRLF, and its unit appears to have drifted.
 """
 
 from collections.abc import Iterable, Iterator
@@ -32,21 +33,27 @@ def upgrade_warnings(prepared: PreparedEnvironment, units: Iterable[str], state:
 
 
 def checkouts_before_upgrade(checkouts: UnitCheckouts) -> UnitCheckouts | None:
-    """Return the smallest checkouts that those versions gave a unit, or None if its spec has no field like `source`."""
-    if checkouts.contents.keys() == {MAIN}:
+    """Return the smallest checkouts that those versions gave a unit, or None for a unit without a field like `source`.
+
+    A unit has one `CheckoutRequest` for each commit that it reads. Each is reduced to the unit's input files, such as
+    `vpc/setup.sh`. The checkout of the source commit also keeps the project's configuration.
+    """
+    has_source_field = checkouts.contents.keys() != {MAIN}  # `MAIN` stands for the source commit, which every unit has
+    if not has_source_field:
         return None
-    requests = list(checkouts.layout.requests)
-    for index, request in enumerate(requests):
-        is_source_commit = index == checkouts.layout.places[MAIN]
+    layout = checkouts.layout
+    old_requests = []
+    for index, request in enumerate(layout.requests):
+        is_source_commit = index == layout.places[MAIN]  # `places` maps each source to the index of its request
         configuration = project_configuration(request.content) if is_source_commit else ()
-        requests[index] = replace(request, paths=(*request.inputs, *configuration), adds_attributes=False)
-    return replace(checkouts, layout=replace(checkouts.layout, requests=tuple(requests)))
+        old_requests.append(replace(request, paths=(*request.inputs, *configuration), adds_gitattributes=False))
+    return replace(checkouts, layout=replace(layout, requests=tuple(old_requests)))
 
 
 def _inputs_changed_by_attributes(old: UnitCheckouts) -> Iterator[str]:
     for request in old.layout.requests:
-        if request.filtered is not None:
-            yield from request.filtered.changed_by_attributes(request.inputs, checked_out=request.paths or ())
+        if (attribute_reader := request.filtered) is not None:
+            yield from attribute_reader.changed_by_attributes(request.inputs, checked_out=request.paths or ())
 
 
 def checkout_warning(environment: str, unit: str, cause: str) -> Diagnostic:

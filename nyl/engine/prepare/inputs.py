@@ -43,7 +43,7 @@ class UnitInputs(Struct, frozen=True):
     record: InputRecord
     """The files' digests, the sources and the variable names, as nyl's state stores them."""
     paths: Mapping[str, tuple[str, ...]]
-    is_private: bool = False
+    has_partial_checkouts: bool = False
     """Whether the unit's checkouts have only `paths`, as with `checkout: files`, instead of the whole commit."""
     warnings: tuple[Diagnostic, ...] = ()
     filtered: Mapping[str, FilteredFiles | None] = {}
@@ -139,7 +139,7 @@ def _unit_inputs(commits: UnitCommits, selection: InputSelection, digests: Mappi
     return UnitInputs(
         record,
         paths={source: tuple(selected) for source, selected in paths.items()},
-        is_private=selection.is_private,
+        has_partial_checkouts=selection.is_private,
         warnings=tuple(warnings),
         has_outside_inputs=selection.has_outside_inputs,
         exclusion=selection.exclusion,

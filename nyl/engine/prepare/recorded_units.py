@@ -65,11 +65,15 @@ class RecordedUnit(Struct, frozen=True):
     document: DesiredUnit
     unit: CheckedUnit
     place: UnitCheckouts
-    """The checkouts in which its driver runs."""
     is_partly_removed: bool = False
     """Whether an earlier teardown is known to have started its destructive step."""
-    current_directories: tuple[CurrentDirectory, ...] = ()
+    present_day_directories: tuple[CurrentDirectory, ...] = ()
     """For the teardown of a Terragrunt unit, its directory in the present-day commits that still have it."""
+
+    @property
+    def checkouts(self) -> UnitCheckouts:
+        """The checkouts in which its driver runs."""
+        return self.place
 
 
 class RecordedUnits(Struct, dict=True):

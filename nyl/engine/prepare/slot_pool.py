@@ -92,7 +92,7 @@ class Slot(Struct):
 
             directory = self.folder / str(len(self.checkouts))
             self.checkouts[key] = ReusableCheckout(directory, request.content.repository, self.environ)
-        repository_and_submodules = request.clones(all_submodules=all_submodules)
+        repository_and_submodules = request.available_repositories(all_submodules=all_submodules)
         # A Git filter such as git-crypt changes files on checkout. The unit gets its settings and its output.
         repositories = request.with_filter_settings(repository_and_submodules)
         filtered_files = request.replaced_files(repositories)

@@ -185,9 +185,9 @@ def test_a_start_record_keeps_the_claims_that_a_unit_has_used(claims, has_run, e
 def test_only_a_refused_units_condition_names_the_owner(commits):
     run = Dev(commits, {"db": X, "web": Y}, **prod(OWNER))
     refused, failure = run.execute("db"), observed(condition=failed())
-    assert refused.with_owner(failure).condition.owner == "prod/owner"
-    assert refused.with_owner(observed()) == observed()
-    assert run.execute("web").with_owner(failure) == failure
+    assert refused.with_owner_in_condition(failure).condition.owner == "prod/owner"
+    assert refused.with_owner_in_condition(observed()) == observed()
+    assert run.execute("web").with_owner_in_condition(failure) == failure
 
 
 @table(
@@ -360,7 +360,7 @@ def test_an_execution_does_not_wait_for_a_new_unit(commits):
 )
 def test_a_teardown_first_reads_the_state_of_each_new_unit_once(commits, address, found, expected):
     run = Dev(commits, {address: TOFU_B}, old_tofu(commits))
-    run.guard.read_successors([run.ledger.desired_of("old")] * 2, run.ledger, run.commit, run.finding(found))
+    run.guard.read_claims_of_new_units([run.ledger.desired_of("old")] * 2, run.ledger, run.commit, run.finding(found))
     assert (code(run.tear_down("old").error), len(run.asked)) == (expected, 1)
 
 
@@ -374,13 +374,13 @@ def test_a_teardown_first_reads_the_state_of_each_new_unit_once(commits, address
 )
 def test_no_new_unit_is_read_if_that_cannot_stop_the_teardown(commits, new, fields, asked):
     run = Dev(commits, {"db": new}, old_tofu(commits, **fields), applied("seed", X, deletion=OMISSION))
-    run.guard.read_successors(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    run.guard.read_claims_of_new_units(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
     assert run.asked == asked
 
 
 def test_new_units_are_read_for_a_unit_whose_claims_are_unknown(commits):
     run = Dev(commits, {"db": TOFU_B}, applied("old", {"source": {"path": "a"}}, deletion=OMISSION))
-    run.guard.read_successors(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    run.guard.read_claims_of_new_units(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
     assert run.asked == ["dev/db"]
 
 
@@ -493,7 +493,7 @@ def test_a_unit_without_an_incarnation_in_another_environment_owns_nothing(commi
 def test_a_unit_whose_driver_is_missing_claims_nothing(commits):
     document, known = applied("old", {}, deletion=OMISSION)
     run = Dev(commits, {"db": TOFU_B}, (with_identity(document, kind="Uninstalled"), known))
-    run.guard.read_successors(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    run.guard.read_claims_of_new_units(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
     assert (run.execute("db").error, run.asked) == (None, [])
 
 
