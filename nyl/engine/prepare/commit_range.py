@@ -26,7 +26,7 @@ _FIRST_BATCH = 8
 _LARGEST_BATCH = 2048
 
 
-class CommitRange:
+class CommitChanges:
     """The local commits that `tip` has and `bases` lack. `graph` maps each to its parents, children first."""
 
     def __init__(self, workspace: Workspace, tip: str, *bases: str) -> None:
@@ -77,7 +77,7 @@ class UnitReader(Struct):
 
     unit: UnitIdentity
     names: frozenset[str]
-    commits: CommitRange
+    commits: CommitChanges
     load_commit: Callable[[str], CommitDeclarations]
     by_commit: dict[str, tuple[Declaration, ...]] = {}
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cache, partial
 
 from nyl.engine.prepare.commit_declarations import CommitDeclarations
-from nyl.engine.prepare.commit_range import CommitRange, UnitReader
+from nyl.engine.prepare.commit_range import CommitChanges, UnitReader
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.lineage import Declaration, Lineage, find_lineage, selected_declaration
@@ -28,7 +28,7 @@ class DeclarationHistory:
         self._workspace = workspace
         self._remote = SourceRemote(workspace)
         self._load_commit = cache(partial(CommitDeclarations, workspace, environment))
-        self._ranges: dict[str, CommitRange] = {}
+        self._ranges: dict[str, CommitChanges] = {}
         self.has_commit = cache(self._remote.has_commit)
         self._merge_base = cache(partial(fetch_merge_base, self._remote.refs))
 
@@ -43,7 +43,7 @@ class DeclarationHistory:
         # Before each repetition, `deepening` fetches more history.
         for _ in deepening(self._remote.refs, commit):
             if commit not in self._ranges:
-                self._ranges[commit] = CommitRange(self._workspace, commit)
+                self._ranges[commit] = CommitChanges(self._workspace, commit)
             commits = self._ranges[commit]
             lineage = self._search(unit, commits)
             # `roots` are the oldest commits searched. Parents that a shallow clone hides there may declare the unit.
@@ -80,7 +80,7 @@ class DeclarationHistory:
     def _any_commit_changes(self, unit: UnitIdentity, names: frozenset[str], tip: str, bases: Sequence[str]) -> bool:
         refs = self._remote.refs
         for _ in deepening(refs, tip):
-            commits = CommitRange(self._workspace, tip, *bases)
+            commits = CommitChanges(self._workspace, tip, *bases)
             for commit in self._commits_changing_ownership(unit, names, commits):
                 # In a shallow clone, Git may not see that a commit is older than the fork, and list it in `commits`.
                 is_ancestor_of_base = search_history(refs, commit, tips=bases)
@@ -91,7 +91,7 @@ class DeclarationHistory:
         return True
 
     def _commits_changing_ownership(
-        self, unit: UnitIdentity, names: frozenset[str], commits: CommitRange
+        self, unit: UnitIdentity, names: frozenset[str], commits: CommitChanges
     ) -> Iterator[str]:
         """Yield the commits that add, remove or disable the unit, compared with every parent.
 
@@ -121,7 +121,7 @@ class DeclarationHistory:
         """Return the best common ancestor of a recorded commit and a local one, if it is available."""
         return self._merge_base(commit, other) if self.has_commit(commit) else None
 
-    def _search(self, unit: UnitIdentity, commits: CommitRange) -> Lineage:
+    def _search(self, unit: UnitIdentity, commits: CommitChanges) -> Lineage:
         """Search for the unit, and repeat the search with each name that it was renamed to."""
         names = frozenset({unit.name})
         while True:

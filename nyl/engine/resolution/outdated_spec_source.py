@@ -13,12 +13,12 @@ from msgspec import Struct
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.resolution.source_comparison import Comparison
+from nyl.engine.resolution.source_comparison import SourceComparison
 from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import EnvironmentSource
 
 
-def check_spec_source(spec_source: "SpecSourceHistory", comparison: Comparison) -> Diagnostic | None:
+def check_spec_source(spec_source: "SpecSourceHistory", comparison: SourceComparison) -> Diagnostic | None:
     """Raise NYL-SOURCE-SUPERSEDED if a branch has a newer `spec.source`, and the job would undo its deployment.
 
     `comparison` has the job's source `commit` (`v5`) and the `deployed` one (`v4`). Returns a warning if the deployed
@@ -41,7 +41,7 @@ def check_spec_source(spec_source: "SpecSourceHistory", comparison: Comparison) 
     return warning
 
 
-def _may_undo_newer_spec_source(spec_source: "SpecSourceHistory", comparison: Comparison) -> bool:
+def _may_undo_newer_spec_source(spec_source: "SpecSourceHistory", comparison: SourceComparison) -> bool:
     # If the checkout pins a commit, a newer pin may have gone in either direction, as from `v5` to `v4`.
     if spec_source.declared.commit:
         return True
@@ -52,7 +52,7 @@ def _may_undo_newer_spec_source(spec_source: "SpecSourceHistory", comparison: Co
     return spec_source.is_pinned_upstream(comparison.deployed.commit)
 
 
-def _outdated_error(comparison: Comparison, ref: str, tip: str, deployed_commit: str) -> NylError:
+def _outdated_error(comparison: SourceComparison, ref: str, tip: str, deployed_commit: str) -> NylError:
     relation = f"comes from an outdated `spec.source` (see commit {tip[:12]}) and would replace"
     return comparison.superseded_error(relation, deployed_commit, comparison.remote.update_step(ref, tip))
 

@@ -21,7 +21,7 @@ from nyl.core.manual import OUTAGE
 from nyl.engine.prepare.runners import ci_run
 from nyl.engine.prepare.source_branch import newer_tips
 from nyl.engine.resolution.branch_tips import is_tag_checkout
-from nyl.engine.resolution.source_comparison import Comparison
+from nyl.engine.resolution.source_comparison import SourceComparison
 from nyl.git.history import search_history, was_on_branch
 from nyl.git.merges import fetch_merge_base
 
@@ -45,7 +45,7 @@ class Rollback(StrEnum):
     UNKNOWN = auto()  # The deployed history is unavailable.
 
 
-def check_rollback(comparison: Comparison, revision: str | None) -> Diagnostic | None:
+def check_rollback(comparison: SourceComparison, revision: str | None) -> Diagnostic | None:
     """Raise NYL-SOURCE-SUPERSEDED for a rollback, or warn if that is unknown. `revision` is from `spec.source`."""
     branch = _SourceBranch(comparison, revision)
     rollback = _ROLLBACK_RULES[branch.follows](comparison, branch)
@@ -56,7 +56,7 @@ def check_rollback(comparison: Comparison, revision: str | None) -> Diagnostic |
     raise comparison.superseded_error(rollback, comparison.ancestry.commit, _next_step(comparison, branch))
 
 
-def _branch_rollback(comparison: Comparison, branch: "_SourceBranch") -> Rollback | None:
+def _branch_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
     """Reject a source commit that is behind its branch and lacks deployed commits of it."""
     # A commit that is not behind is allowed, so that users can switch branches or rewrite history.
     if not branch.missing_tips:
@@ -68,7 +68,7 @@ def _branch_rollback(comparison: Comparison, branch: "_SourceBranch") -> Rollbac
     return Rollback.OLDER if comparison.ancestry.is_source_older else Rollback.DIVERGED
 
 
-def _protected_checkout_rollback(comparison: Comparison, branch: "_SourceBranch") -> Rollback | None:
+def _protected_checkout_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
     """Like `_branch_rollback`, but reject an ancestor of the deployed commit even after a force push."""
     workspace = comparison.workspace
     is_offline_full_clone = workspace.is_local and not workspace.repository.is_shallow
@@ -86,7 +86,7 @@ def _protected_checkout_rollback(comparison: Comparison, branch: "_SourceBranch"
     return _branch_rollback(comparison, branch)
 
 
-def _any_checkout_rollback(comparison: Comparison, branch: "_SourceBranch") -> Rollback | None:
+def _any_checkout_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
     """Like `_branch_rollback`, for a checkout that may be on any branch, or detached."""
     # With --local, the known tips may be outdated, so warn about a missing history even if no tip is missing.
     if comparison.workspace.is_local and comparison.ancestry.is_unavailable:
@@ -99,7 +99,7 @@ def _any_checkout_rollback(comparison: Comparison, branch: "_SourceBranch") -> R
     return _detached_job_rollback(comparison, branch)
 
 
-def _detached_job_rollback(comparison: Comparison, branch: "_SourceBranch") -> Rollback | None:
+def _detached_job_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
     # If the commit is no branch's tip, as in the rerun of an old job, reject only an ancestor of the deployed commit.
     if not branch.is_at_branch:
         if comparison.ancestry.is_unavailable:
@@ -125,7 +125,7 @@ class _SourceBranch(Struct, frozen=True, dict=True):
     It can have several tips: several protected branches may contain the commit, and --local also reads local refs.
     """
 
-    comparison: Comparison
+    comparison: SourceComparison
     revision: str | None
 
     @property
@@ -201,7 +201,7 @@ class _SourceBranch(Struct, frozen=True, dict=True):
         return self.follows is Follows.ANY_CHECKOUT or self.comparison.workspace.is_local
 
 
-def _next_step(comparison: Comparison, branch: _SourceBranch) -> str:
+def _next_step(comparison: SourceComparison, branch: _SourceBranch) -> str:
     if branch.follows is Follows.REVISION:
         return "try again"  # The next run resolves the revision again, and gets its new tip.
     if is_tag_checkout(comparison.workspace, comparison.remote, comparison.commit):

@@ -44,7 +44,7 @@ class Deployed:
         return has_source_override(message) or f"{OPERATION}: recover" in message.splitlines()
 
 
-class Ancestry(Struct, frozen=True):
+class DeployedAncestry(Struct, frozen=True):
     """The result of fetching the history of `commit`. If that is unavailable, `is_source_older` is false."""
 
     commit: str
@@ -52,7 +52,7 @@ class Ancestry(Struct, frozen=True):
     is_unavailable: bool
 
 
-class Comparison(Struct, frozen=True, dict=True):
+class SourceComparison(Struct, frozen=True, dict=True):
     """An environment's source `commit`, and one commit that is `deployed` to it."""
 
     workspace: Workspace
@@ -73,7 +73,7 @@ class Comparison(Struct, frozen=True, dict=True):
         return self.deployed.commit in parents or self.source_contains(self.deployed.commit)
 
     @cached_property
-    def ancestry(self) -> Ancestry:
+    def ancestry(self) -> DeployedAncestry:
         """Fetch the deployed commit's history, and look for the source commit in it."""
         deployed = self.deployed.commit
         ancestry = self.fetch_ancestry(deployed)
@@ -84,13 +84,13 @@ class Comparison(Struct, frozen=True, dict=True):
         if base == deployed:
             return ancestry
         if base == self.commit:
-            return Ancestry(base, is_source_older=False, is_unavailable=False)
+            return DeployedAncestry(base, is_source_older=False, is_unavailable=False)
         return self.fetch_ancestry(base)
 
-    def fetch_ancestry(self, other: str) -> Ancestry:
+    def fetch_ancestry(self, other: str) -> DeployedAncestry:
         """Fetch the history of `other`, and look for the source commit in it."""
         found = precedes(self.workspace.repository, self.remote.refs, self.commit, other, refs=())
-        return Ancestry(other, is_source_older=bool(found), is_unavailable=found is None)
+        return DeployedAncestry(other, is_source_older=bool(found), is_unavailable=found is None)
 
     def missing_history_warning(self) -> Diagnostic:
         """Warn that the deployed history is unavailable. An error would let a lost commit stop every run."""

@@ -12,7 +12,7 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.sources import Source
 from nyl.engine.resolution.rollback_check import _ROLLBACK_RULES, Follows, Rollback
 from nyl.engine.resolution.source_checks import _would_change_nothing
-from nyl.engine.resolution.source_comparison import Ancestry
+from nyl.engine.resolution.source_comparison import DeployedAncestry
 from nyl.engine.rules.ledger_changes import imported_record
 from nyl.engine.run.reviews import _clone_contains
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
@@ -381,7 +381,7 @@ def test_a_commit_that_lacks_deployed_commits_is_rejected(
     comparison = SimpleNamespace(
         workspace=SimpleNamespace(is_local=is_local, repository=SimpleNamespace(is_shallow=False), environ=environ),
         deployed=facts,
-        ancestry=Ancestry("deployed", bool(facts.is_older), is_unavailable=facts.is_older is None or is_local),
+        ancestry=DeployedAncestry("deployed", bool(facts.is_older), is_unavailable=facts.is_older is None or is_local),
     )
     branch = SimpleNamespace(
         is_at_branch=facts.is_on_branch,
@@ -393,6 +393,6 @@ def test_a_commit_that_lacks_deployed_commits_is_rejected(
 
 
 def test_an_offline_checkout_without_the_deployed_history_needs_no_branch() -> None:
-    ancestry = Ancestry("deployed", is_source_older=False, is_unavailable=True)
+    ancestry = DeployedAncestry("deployed", is_source_older=False, is_unavailable=True)
     comparison = SimpleNamespace(workspace=SimpleNamespace(is_local=True), ancestry=ancestry)
     assert _ROLLBACK_RULES[ANY](comparison, None) is Rollback.UNKNOWN
