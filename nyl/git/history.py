@@ -7,7 +7,11 @@ CI often has a shallow clone. To check that the source commit D descends from th
 `search_history` fetches B and C by ID, without their files, and records their parents in nyl's own `CommitGraph`. It
 avoids `git fetch --deepen` and `--unshallow`, which would deepen every ref, including nyl's state.
 
-Call `search_history` for a certain answer. `is_ancestor` never fetches, so in a shallow clone it can miss an ancestor.
+    Function             Fetches    In a shallow clone, it finds
+    is_ancestor          never      the commits in the clone, and those that an earlier search has recorded
+    is_known_ancestor    never      also hidden parents such as C, at the cost of always loading the graph
+    search_history       history    every ancestor. `precedes` and `is_reachable` first locate its tips on the remote.
+
 If Git itself must read the commits in between, call `fetch_between` or `fetch_nearby`, which fetch their files too.
 """
 
@@ -45,10 +49,7 @@ class Reachability(Struct, frozen=True):
 
 
 def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
-    """Check whether `commit` is reachable from a tip, without fetching. A shallow clone can give a false negative.
-
-    The `CommitGraph` is loaded only if an earlier `search_history` has recorded commits in it.
-    """
+    """Check whether `commit` is reachable from a tip, without fetching. A shallow clone can give a false negative."""
     tips = tuple(tips)
     if _is_local_ancestor(repository, commit, tips):
         return True
@@ -56,7 +57,7 @@ def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> boo
 
 
 def is_known_ancestor(repository: Repository, commit: str, tip: str) -> bool:
-    """Like `is_ancestor`, but always load the graph. Use it if `commit` may be a hidden parent, such as C."""
+    """Check whether `commit` is reachable from `tip`, even as a hidden parent, without fetching."""
     if _is_local_ancestor(repository, commit, [tip]):
         return True
     return repository.is_shallow and commit in CommitGraph(repository).ancestors(_peel_tags(repository, [tip]))
@@ -68,8 +69,10 @@ def search_history(
     """Check whether `commit` is reachable from `tips`, or return None if their history is unavailable.
 
     A history's *frontier* has its commits with a parent that is still unknown. A shallow clone fetches in rounds behind
-    the frontiers of both the tips and `commit`. If `commit` is on another branch, the search can then stop where that
-    branch forked, because the ancestors of `commit` cannot descend from it.
+    the frontiers of both the tips and `commit`, so that the search can stop at a fork:
+
+        A <- B <- C <- D    The tip is D, and `commit` is X. Once both histories have B, the answer is False,
+             B <- X         because the ancestors of B cannot descend from X.
 
     `refs` are fetched if the remote rejects commit IDs. Raises NYL-REMOTE-UNAVAILABLE.
     """
@@ -79,7 +82,7 @@ def search_history(
     if not repository.is_shallow:
         return False
     tips = _peel_tags(repository, tips)
-    previous_frontier: dict[str, int] = {}
+    requested_frontier: dict[str, int] | None = None
     depths = chain(ROUND_DEPTHS, repeat(FULL_DEPTH))
     while True:
         # 1. Search the history that is known so far.
@@ -95,22 +98,23 @@ def search_history(
         tip_frontier = graph.frontier(tip_history, excluded=commit_history) | unknown_tips
         if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
             return False
-        if tip_frontier == previous_frontier:  # The previous round fetched none of their parents.
+        if tip_frontier == requested_frontier:  # The previous round requested their parents, and got none.
             return None
         commit_frontier = graph.frontier(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
 
         # 3. Fetch behind the frontiers.
         fetched = _fetch_round(remote, tip_frontier, commit_frontier, next(depths), refs)
-        if fetched.remote_has_only_tip_side and commit not in graph:
-            return False  # The remote has the tips' history but not `commit`, so they cannot descend from it.
-        # An unchanged frontier in the next round proves nothing if this round requested only a part of it.
-        previous_frontier = tip_frontier if fetched.requested_whole_tip_frontier else {}
+        remote_lacks_commit = fetched.found_only_tip_frontier and commit not in graph
+        if remote_lacks_commit:  # The remote has the tips' history, so `commit` is not part of it.
+            return False
+        # A round may skip some of the frontier's commits. Only if it requested all of them must the frontier move.
+        requested_frontier = tip_frontier if fetched.requested >= tip_frontier.keys() else None
 
 
 class _Round(Struct, frozen=True):
-    remote_has_only_tip_side: bool
+    requested: set[str]
+    found_only_tip_frontier: bool
     """Whether the remote lacked a requested commit, but then sent the tips' frontier."""
-    requested_whole_tip_frontier: bool
 
 
 def _fetch_round(
@@ -124,10 +128,7 @@ def _fetch_round(
         last_try = remote.request_graph(wanted, request_depth(wanted, depth))
     if last_try is CommitFetch.REJECTED and refs:  # The remote does not accept requests by commit ID.
         remote.fetch_depth(FULL_DEPTH, *refs)
-    return _Round(
-        remote_has_only_tip_side=first_try is CommitFetch.MISSING and last_try is CommitFetch.FETCHED,
-        requested_whole_tip_frontier=wanted >= tip_frontier.keys(),
-    )
+    return _Round(wanted, found_only_tip_frontier=first_try is CommitFetch.MISSING and last_try is CommitFetch.FETCHED)
 
 
 def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:
@@ -193,16 +194,16 @@ def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
 def _commits_to_request(tip_frontier: Mapping[str, int], commit_frontier: Mapping[str, int], depth: int) -> set[str]:
     """Choose the commits behind which a round fetches, given the timestamps of both frontiers.
 
-    The search goes back in time. If one frontier has reached March and the other only June, the round takes only the
-    commits from June or later, so that the second side catches up. The first round and the rounds of full depth take
-    all commits, so a wrong timestamp never changes a result.
+    If one frontier has gone back to March and the other only to June, the round takes only the commits from June or
+    later, so that the second side catches up. The first round and the rounds of full depth take all commits, so a wrong
+    timestamp never changes a result.
     """
     since = 0
     is_first_or_full_round = depth <= ROUND_DEPTHS[0] or depth >= FULL_DEPTH
     if commit_frontier and not is_first_or_full_round:
-        commit_side_reached = min(commit_frontier.values())
-        tip_side_reached = min(tip_frontier.values())
-        since = max(commit_side_reached, tip_side_reached)
+        oldest_on_commit_side = min(commit_frontier.values())
+        oldest_on_tip_side = min(tip_frontier.values())
+        since = max(oldest_on_commit_side, oldest_on_tip_side)
     return {oid for oid, time in {**tip_frontier, **commit_frontier}.items() if time >= since}
 
 

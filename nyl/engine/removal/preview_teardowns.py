@@ -243,7 +243,7 @@ class PreviewTeardowns(Struct, dict=True):
         """Return the text that nyl guesses from: a candidate's spec, and its files' lines that may read a variable."""
         script = DeployedScript(replace(candidate, unit=unit), self._observed[unit.name])
         files = self._named_files(candidate, follows_imports=follows_imports)
-        return Teardown(script, files.variable_lines_of_command(), files.variable_lines_of_steps())
+        return Teardown(script, files.variable_lines_of_command(), files.variable_lines_of_verify_or_teardown())
 
     def _has_other_files(self, recorded: DesiredUnit, attempt: DesiredUnit) -> bool:
         """Return whether the files of an attempt's teardown differ from those in the recorded commit."""

@@ -41,8 +41,8 @@ def survey_recorded(
     invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
 ) -> tuple[Survey, frozenset[str]]:
     """Return the status of every unit, and the names of those whose recorded fingerprint was assumed."""
-    # Commands run in checkouts, called slots. Without them, none runs, and drivers complete specs only from caches.
-    start = start_survey(invocation, prepared, snapshot, slots=None, planning=False)
+    # Without checkouts, no command runs, and drivers complete specs only from caches.
+    start = start_survey(invocation, prepared, snapshot, checkouts=None, planning=False)
     documents = _latest_documents(snapshot, invocation.workspace.clock.now())
     recorded = _RecordedUnits(invocation, prepared, documents, cached_completion=start.unit_inputs.complete)
     inputs = _AssumedInputs(prepared.contents, prepared.inputs, fingerprints=None, recorded=recorded)

@@ -13,13 +13,15 @@ from typing import Any
 from jinja2 import TemplateSyntaxError, nodes, pass_context
 from msgspec import Struct
 
+from nyl.core.structs import replace
 from nyl.core.yaml.scalars import ScalarRules, changes_type
 from nyl.core.yaml.spans import PLACEHOLDER, flow_text
 from nyl.project.templating.limits import LimitedEnvironment
 from nyl.project.templating.suspect_values import RecentSuspects, prints_as_yaml
 from nyl.project.templating.yaml_filters import YamlText, plain_data
 
-PLACEHOLDERS = re.compile(rf"{PLACEHOLDER}nyl(\d+){PLACEHOLDER}")
+PLACEHOLDER_PATTERN = re.compile(rf"{PLACEHOLDER}nyl(\d+){PLACEHOLDER}")
+"""Matches a placeholder and captures its number. `PLACEHOLDER` is the character that encloses it."""
 
 # The names of the filters that `Printer` adds to templates.
 _PRINT = "nyl print"
@@ -27,21 +29,25 @@ _CAPTURE = "nyl capture"
 _CONVERT = "nyl convert"
 _SAFE = re.compile(r"[\w/](?:[\w./@+=-]|[: ](?=[\w/]))*")
 """Text that needs no escaping in any scalar, such as `ghcr.io/shop:v1`."""
-_YAML_FILTERS = frozenset({"tojson", "quote", "indent", "safe"})
+_ESCAPING_FILTERS = frozenset({"tojson", "quote", "indent", "safe"})
 _TEXT_FILTERS = frozenset({"join", "format", "replace", "string", "lower", "trim"})
 _CAPTURING = (nodes.Macro, nodes.CallBlock, nodes.FilterBlock, nodes.AssignBlock)
 """The blocks whose output becomes a string that the template can process further."""
 
 
 class TextOrigin(IntEnum):
-    """How much of a printed string the template's author controls. A mixed string has the highest of its origins."""
+    """How much of a printed string the template's author controls. A mixed string has the highest of its origins.
+
+    DATA        `x`                                  YAML syntax in it is probably accidental.
+    COMPUTED    `x | join(',')`, `x | to_yaml`       YAML syntax in it is probably intended.
+    ESCAPED     `x | tojson`, the call of a macro    The template has already quoted, escaped or indented it.
+
+    `_origin` decides from the expression. When printing, a value that is no string, or is a literal, is not DATA.
+    """
 
     DATA = 0
-    """A variable's value. YAML syntax in it is probably accidental."""
     COMPUTED = 1
-    """Text that the template builds, such as a joined list. YAML syntax in it is probably intended."""
-    YAML = 2
-    """Text that the template has already quoted, escaped or indented."""
+    ESCAPED = 2
 
 
 class Printed(Struct, frozen=True):
@@ -51,7 +57,11 @@ class Printed(Struct, frozen=True):
     text: str
     origin: TextOrigin
     parts: tuple[Any, ...]
-    """The *suspect values* in `text`, which may need a diagnostic: None, if `{{ 'v' ~ x }}` has printed `vNone`."""
+
+    @property
+    def suspects(self) -> tuple[Any, ...]:
+        """The `parts` of `text` that may be mistakes, such as `(None,)` if `{{ 'v' ~ x }}` has printed `vNone`."""
+        return self.parts
 
 
 class Printer:
@@ -86,20 +96,22 @@ class Printer:
         if type(value) in (int, float):  # a number has no character that needs escaping
             return text
         if isinstance(value, YamlText):  # the result of `to_yaml` or `native`, which may still need indenting
-            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=()))
+            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, ()))
         if not isinstance(value, str):  # None, a boolean or a collection, which is suspect inside a string
-            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=(value,)))
+            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, (value,)))
 
         origin = _string_origin(text, TextOrigin(expression_origin), literals)
         suspects = () if origin is TextOrigin.DATA else self._suspects.found_in(text)
-        printed = Printed(value, text, origin, parts=suspects)
-        return self._print_escaped(printed, literals) if origin is TextOrigin.YAML else self._print_unescaped(printed)
+        printed = Printed(value, text, origin, suspects)
+        if origin is TextOrigin.ESCAPED:
+            return self._print_escaped(printed, literals)
+        return self._print_unescaped(printed)
 
     def _print_unescaped(self, printed: Printed) -> str:
         """Print a string such as "web" as it is. "build #42" gets a placeholder, and so does a variable's "true"."""
         needs_escaping = bool(printed.text) and not _SAFE.fullmatch(printed.text)
         is_data = printed.origin is TextOrigin.DATA
-        if needs_escaping or printed.parts or (is_data and changes_type(printed.text, self._rules)):
+        if needs_escaping or printed.suspects or (is_data and changes_type(printed.text, self._rules)):
             return self._placeholder(printed)
         return printed.text
 
@@ -107,14 +119,14 @@ class Printer:
         """Print text that the template has escaped. It gets a placeholder only if it has to be checked."""
         text = printed.text
         # Inside quotes, YAML alters a newline or a backslash. The later pass can warn of that only for a placeholder.
-        adds_backslash = any("\\" in str(literal) for literal in literals)
-        needs_check = printed.parts or adds_backslash or "\n" in text or PLACEHOLDER in text
+        template_writes_backslash = any("\\" in str(literal) for literal in literals)
+        needs_check = printed.suspects or template_writes_backslash or "\n" in text or PLACEHOLDER in text
         if not needs_check:
             return text
         # The indentation stays in the draft, where it determines which scalar the placeholder belongs to.
         content = text.lstrip(" ")
         indentation = text.removesuffix(content)
-        return indentation + self._placeholder(Printed(printed.value, content, printed.origin, printed.parts))
+        return indentation + self._placeholder(replace(printed, text=content))
 
     def _placeholder(self, printed: Printed) -> str:
         self._environment.allocate(printed.text)  # counts towards the template's memory limit
@@ -187,33 +199,33 @@ def _check_native_operands(tree: nodes.Template) -> None:
 
 def _assigned_origins(tree: nodes.Template) -> dict[str, TextOrigin]:
     """Return the origin of each macro and of each variable that the template sets."""
-    names = {macro.name: TextOrigin.YAML for macro in tree.find_all(nodes.Macro)}
+    names = {macro.name: TextOrigin.ESCAPED for macro in tree.find_all(nodes.Macro)}
     for node in tree.find_all(nodes.Stmt):
         if isinstance(node, nodes.Assign | nodes.AssignBlock) and isinstance(node.target, nodes.Name | nodes.NSRef):
-            origin = _origin(node.node, names) if isinstance(node, nodes.Assign) else TextOrigin.YAML
+            origin = _origin(node.node, names) if isinstance(node, nodes.Assign) else TextOrigin.ESCAPED
             names[node.target.name] = max(origin, names.get(node.target.name, origin))
     return names
 
 
 def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrigin:
-    """Classify an expression by its syntax: `x` is DATA, `x | join(',')` is COMPUTED, and `x | tojson` is YAML."""
+    """Classify an expression by its syntax: `x` is DATA, `x | join(',')` is COMPUTED, and `x | tojson` is ESCAPED."""
     operands = list(_operands(expression))
     functions = set(map(_called_name, operands))
     variables = [node.name for node in operands if isinstance(node, nodes.Name)]
     literals = [str(node.value) for node in operands if isinstance(node, nodes.Const)]
-    maps_yaml_filter = "map" in functions and _YAML_FILTERS.intersection(literals)  # as in `x | map('quote')`
+    maps_escaping_filter = "map" in functions and _ESCAPING_FILTERS.intersection(literals)  # as in `x | map('quote')`
     # `loop(...)` returns the rendered body of a recursive loop.
-    if functions & _YAML_FILTERS or "loop" in functions or maps_yaml_filter:
-        return TextOrigin.YAML
+    if functions & _ESCAPING_FILTERS or "loop" in functions or maps_escaping_filter:
+        return TextOrigin.ESCAPED
 
     inherited = max((assigned.get(name, TextOrigin.DATA) for name in variables), default=TextOrigin.DATA)
     has_text_function = bool(functions & {*_TEXT_FILTERS, "joiner", "to_yaml"})
     has_text_operator = any(isinstance(node, nodes.Concat | nodes.Add | nodes.Mod | nodes.Mul) for node in operands)
     if variables and not (has_text_function or has_text_operator):
         return inherited
-    # A quote or backslash in a literal, as in `x | replace("'", "''")`, means that the template does its own escaping.
+    # A quote or backslash in a literal, as in `x | replace("'", "''")` or `'"a"'`, is the template's own escaping.
     if re.search(r"""['"\\]""", "".join(literals)):
-        return TextOrigin.YAML
+        return TextOrigin.ESCAPED
     return max(inherited, TextOrigin.COMPUTED)
 
 

@@ -11,8 +11,12 @@
 | Quoted | `a: 'v{{ x }}'` | None | The error "null is inserted into a string" |
 | Block | The same in a block after `|` or `>` | Several lines | The lines, indented like the block |
 
-Each placeholder has a `Printed` with the value, its text and its origin. YAML syntax in the text is probably accidental
-(DATA, as in `{{ x }}`), probably intended (as in `{{ x | join(', ') }}`), or escaped (YAML, as in `{{ x | tojson }}`).
+Each placeholder has a `Printed` with the value, its text and one of three origins:
+
+    DATA        `{{ x }}`                 escaped, or a warning, because YAML syntax in it is probably accidental
+    COMPUTED    `{{ x | join(', ') }}`    escaped only if YAML would alter it, because YAML syntax may be intended
+    ESCAPED     `{{ x | tojson }}`        left as it is
+
 The value is a `YamlText` after `| to_yaml`, and a `NativeText` after `| native`. *Flow* style is inside `[]` or `{}`.
 """
 
@@ -25,7 +29,7 @@ import yaml
 
 from nyl.core.yaml.scalars import ScalarRules, StrictRules, changes_type, loses_spelling
 from nyl.core.yaml.spans import PLACEHOLDER, Span, flow_text, line_prefix, scan_spans
-from nyl.project.templating.drafts import PLACEHOLDERS, Printed, TextOrigin
+from nyl.project.templating.drafts import PLACEHOLDER_PATTERN, Printed, TextOrigin
 from nyl.project.templating.problems import ValueProblem
 from nyl.project.templating.suspect_values import QUOTE_FIX, suspect_problem
 from nyl.project.templating.yaml_filters import NativeText, YamlText
@@ -51,7 +55,10 @@ class Insertion:
         self.text = self._insert() if PLACEHOLDER in draft else draft
 
     def draft_line(self, line: int) -> int:
-        """Convert a line of the final text to a line of the draft."""
+        """Convert a line of the final text to a line of the draft.
+
+        If the scalar in line 3 grew by 2 lines, lines 3 to 5 become 3, and 6 becomes 4. The loop undoes each in turn.
+        """
         for start, added in self._added_lines:
             if line > start:
                 line = max(start, line - added)
@@ -79,7 +86,7 @@ class Insertion:
     def _replace(self, span: Span, source: str) -> str:
         if span.kind == "comment":
             return " ".join(self._fill(source).splitlines())
-        values = [self._printed[int(number)] for number in PLACEHOLDERS.findall(source)]
+        values = [self._printed[int(number)] for number in PLACEHOLDER_PATTERN.findall(source)]
         if any(isinstance(printed.value, NativeText) for printed in values):
             return self._native(span, source, values[0])
         if span.kind == "plain":
@@ -90,7 +97,7 @@ class Insertion:
     def _native(self, span: Span, source: str, printed: Printed) -> str:
         """Replace the whole scalar, including its quotes, with the result of `| native`."""
         content = source if span.kind in ("plain", "block") else source[1:-1]
-        if not PLACEHOLDERS.fullmatch(content):
+        if not PLACEHOLDER_PATTERN.fullmatch(content):
             fix = "remove the text around the expression, or remove `| native` to insert the value as text"
             self.problems.append(ValueProblem(self._line, "`native` is used inside a string", fix, is_error=True))
             return flow_text(self._fill(content))
@@ -99,7 +106,7 @@ class Insertion:
     def _quoted(self, source: str, values: list[Printed]) -> str:
         text = self._fill(source)
         unquoted = _parse_scalar(f"- {source}")
-        if unquoted is not None and all(printed.origin is not TextOrigin.YAML for printed in values):
+        if unquoted is not None and all(printed.origin is not TextOrigin.ESCAPED for printed in values):
             intended = self._fill(unquoted)
             # Keep the author's quotes if YAML reads the intended string from them. Otherwise, quote it again.
             return text if _parse_scalar(f"- {text}") == intended else flow_text(intended)
@@ -116,16 +123,17 @@ class Insertion:
 
         def indented(match: re.Match[str]) -> str:
             printed = self._printed[int(match[1])]
-            if printed.origin is TextOrigin.YAML:
+            if printed.origin is TextOrigin.ESCAPED:
                 return printed.text
             if isinstance(printed.value, YamlText):
                 # If the result of `to_yaml` starts a line, align its other lines with the first.
                 prefix = line_prefix(source, match.start())
                 return printed.text.replace("\n", "\n" + (prefix if prefix.isspace() else margin))
+            # With a margin of two spaces, "a\nb" is indented, but "a\n  b" is already indented and stays as it is.
             lacks_indentation = re.search(rf"\n(?!{margin}| *$)", printed.text, re.MULTILINE)
             return printed.text.replace("\n", "\n" + margin) if lacks_indentation else printed.text
 
-        text = PLACEHOLDERS.sub(indented, source)
+        text = PLACEHOLDER_PATTERN.sub(indented, source)
         if all(printed.origin is TextOrigin.DATA for printed in values):
             # Parse the block as a list item in the column of its key, to compare what YAML reads with the values.
             dash = " " * span.parent + "- "  # `parent` is that column
@@ -141,7 +149,7 @@ class Insertion:
     def _plain(self, span: Span, source: str, values: list[Printed]) -> str:
         text = self._fill(source)
         prefix = "" if span.in_flow else line_prefix(self._draft, span.start)  # it matters only in block style
-        if PLACEHOLDERS.fullmatch(source):
+        if PLACEHOLDER_PATTERN.fullmatch(source):
             value = values[0].value
             if isinstance(value, YamlText):  # `to_yaml` can keep its block style only at the start of a line
                 return text.replace("\n", "\n" + prefix) if _starts_line(span, prefix) else flow_text(value.value)
@@ -151,26 +159,28 @@ class Insertion:
 
     def _plain_string(self, span: Span, source: str, values: list[Printed], text: str, prefix: str) -> str:
         """Return `text`, in quotes if YAML would truncate or reject it. `prefix` precedes it on its line."""
-        has_data = any(printed.origin is TextOrigin.DATA for printed in values)
+        has_raw_variable = any(printed.origin is TextOrigin.DATA for printed in values)
         events = _parse_in_position(text, span, prefix)  # empty if the text is invalid YAML
         parsed_string = _plain_scalar_value(events)  # None unless YAML reads one plain scalar
         self._report_suspects(source, may_be_yaml=parsed_string is None)
-        if any(printed.origin is TextOrigin.YAML for printed in values):
+        if any(printed.origin is TextOrigin.ESCAPED for printed in values):
             return text
         intended = self._fill(_parse_scalar(f"- {source}") or source)
-        if parsed_string == intended:  # as in `web`, or in `1.10`, whose type may be wrong
-            return self._check_type(text, span) if has_data else text
-        if parsed_string == intended.strip():
-            if has_data and any(printed.text != printed.text.strip() for printed in values):
+        if parsed_string in (intended, intended.strip()):  # YAML reads the string, as in `web` or `1.10`.
+            if not has_raw_variable:
+                return text
+            if parsed_string == intended:
+                return self._check_type(text, span)
+            if any(printed.text != printed.text.strip() for printed in values):
                 self._warn("YAML removes the whitespace around an inserted string")
             return text
 
         # YAML misreads the string. Quote it, unless the author may have meant it as YAML syntax.
         is_altered = parsed_string is not None  # as in `build #42`
-        is_invalid_data = has_data and not events  # as in `*.example`
-        if (is_altered or is_invalid_data) and not _may_be_structure(text, span, prefix, has_data=has_data):
+        is_invalid_data = has_raw_variable and not events  # as in `*.example`
+        if (is_altered or is_invalid_data) and not _may_be_structure(text, span, prefix, has_raw_variable):
             return flow_text(intended)
-        if has_data:  # as in `[a, b]`, which may be intended as a list
+        if has_raw_variable:  # as in `[a, b]`, which may be intended as a list
             self._warn("an inserted string is parsed as YAML")
         return text
 
@@ -188,16 +198,16 @@ class Insertion:
 
     def _report_suspects(self, source: str, *, may_be_yaml: bool) -> None:
         """Report the values that became text in a way that is probably unintended, such as None in `v{{ x }}`."""
-        fills_quotes = source[0] in "'\"" and bool(PLACEHOLDERS.fullmatch(source[1:-1]))
+        fills_quotes = source[0] in "'\"" and bool(PLACEHOLDER_PATTERN.fullmatch(source[1:-1]))
         check = partial(suspect_problem, raw_hint=self._raw_hint, fills_quotes=fills_quotes, may_be_yaml=may_be_yaml)
         for line, content in enumerate(source.split("\n"), self._line):
-            for number in PLACEHOLDERS.findall(content):
-                problems = (check(suspect, line) for suspect in self._printed[int(number)].parts)
+            for number in PLACEHOLDER_PATTERN.findall(content):
+                problems = (check(suspect, line) for suspect in self._printed[int(number)].suspects)
                 self.problems += filter(None, problems)
 
     def _fill(self, source: str) -> str:
         """Replace the placeholders with their values' text, without any escaping."""
-        return PLACEHOLDERS.sub(lambda match: self._printed[int(match[1])].text, source)
+        return PLACEHOLDER_PATTERN.sub(lambda match: self._printed[int(match[1])].text, source)
 
     def _warn(self, reason: str) -> None:
         self.problems.append(ValueProblem(self._line, reason, QUOTE_FIX))
@@ -208,14 +218,14 @@ def _has_escape_sequence(text: str) -> bool:
     return re.search(r"\\\w", text.replace("\\\\", "")) is not None
 
 
-def _may_be_structure(text: str, span: Span, prefix: str, *, has_data: bool) -> bool:
+def _may_be_structure(text: str, span: Span, prefix: str, has_raw_variable: bool) -> bool:
     """Return whether the text may be intended as YAML syntax, such as a tag or several items, which quotes disable."""
     if not text.strip() or text.startswith("!!"):
         return True
     if span.in_flow and re.search(r"[,\[\]{}]", text):
         return True
     # Text that starts a line may be whole entries, unless it is a variable that serves as a key: `{{ x }}: 1`.
-    return _starts_line(span, prefix) and not (span.is_key and has_data)
+    return _starts_line(span, prefix) and not (span.is_key and has_raw_variable)
 
 
 def _starts_line(span: Span, prefix: str) -> bool:

@@ -23,7 +23,7 @@ from msgspec import Struct
 from nyl.core.structs import replace
 from nyl.core.yaml.scalars import ScalarRules, StrictRules
 from nyl.project.parsing.template_tags import without_commented_expressions
-from nyl.project.templating.drafts import PLACEHOLDERS, Printer
+from nyl.project.templating.drafts import PLACEHOLDER_PATTERN, Printer
 from nyl.project.templating.escaping import Insertion
 from nyl.project.templating.limits import MAX_STEPS, LimitedEnvironment
 from nyl.project.templating.problems import ValueProblem
@@ -105,7 +105,7 @@ class TemplateEngine:
     def insert(self, draft: str) -> Insertion:
         """Replace a draft's placeholders. Raises TemplateFailed if the result is too large."""
         printed = self._printer.printed  # all values that this engine has printed, so that cached drafts stay valid
-        growth = sum(len(printed[int(match[1])].text) - len(match[0]) for match in PLACEHOLDERS.finditer(draft))
+        growth = sum(len(printed[int(match[1])].text) - len(match[0]) for match in PLACEHOLDER_PATTERN.finditer(draft))
         self.check_size(len(draft) + growth)
         return Insertion(draft, printed, self._rules.scalars, self._rules.raw_hint)
 

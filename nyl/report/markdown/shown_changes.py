@@ -1,6 +1,9 @@
 """Record the destructive changes that a plan comment shows, because merging the pull request approves only those.
 
-The *shown record* is a hidden line near the end of the comment: `<!-- nyl:shown v1 BASE64 -->`.
+The *shown record* is the first of two hidden lines at the end of the comment:
+
+    <!-- nyl:shown v1 BASE64 -->    the shown record
+    <!-- nyl:plan v1 BASE64 -->     the *plan summary*, which only informs reviewers
 
 1. `shown_line` writes it from the parts of the plan that fit into the comment.
 2. `with_first_shown` adds the time at which each change first appeared.
@@ -23,13 +26,14 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, PendingDestructions, Report, UnitReport
 from nyl.engine.rules.comment_approvals import Change, PlanComment, changes_in
 from nyl.engine.rules.reviewed_plan import ShownUnit
-from nyl.report.markdown.plan_record import read_record, with_record
+from nyl.report.markdown.plan_record import read_record as read_plan_summary
+from nyl.report.markdown.plan_record import with_record as with_plan_summary
 from nyl.report.markdown.records import decode_record, encode_record, last_line
 from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
 
 _SHOWN_LINE = re.compile(
     r"\n\n<!-- nyl:shown v1 ([\w+/=]+) -->"
-    r"(?=(?:\s*<!-- nyl:plan v1 [\w+/=]+ -->)?\s*\Z)"  # only the line from `plan_record.py` may follow
+    r"(?=(?:\s*<!-- nyl:plan v1 [\w+/=]+ -->)?\s*\Z)"  # only the plan summary may follow
 )
 """Only the end of a comment counts, because the plans above it contain arbitrary text."""
 Displayed = tuple[str, str, ShownUnit]
@@ -43,21 +47,21 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
     """
 
     inputs: str | None = None
-    """A hash of the unit's inputs."""
+    """A hash of the unit's inputs. If the run computes it too, the replacements match, whatever their `targets`."""
     targets: dict[str, str] = {}
     """A digest of each new resource's values, by address."""
 
     @classmethod
     def of(cls, unit: UnitReport) -> "Replacements":
-        """Describe a planned unit, with the most exact hash of its inputs that is known."""
+        """Describe a planned unit. The run compares `inputs` with each of its own hashes, so their kind may vary."""
         targets = replacement_targets(unit.resources or (), unit.resource_values)
         provisional_plan = unit.forecast
         if provisional_plan is None:
             return cls(unit.execution_key, targets)
         has_guessed_inputs = bool(provisional_plan.provisional_values)  # outputs of a producer that has yet to run
-        if has_guessed_inputs or not unit.resource_values:
-            return cls(unit.inputs_digest, targets)  # This covers the spec and files, but not the producers' outputs.
-        return cls(provisional_plan.execution_key, targets)  # the key that the unit will have after its producers ran
+        if unit.resource_values and not has_guessed_inputs:  # The plan shows the values that the run should apply.
+            return cls(provisional_plan.execution_key, targets)
+        return cls(unit.inputs_digest, targets)  # This covers the spec and files, but not the producers' outputs.
 
 
 class ShownEnvironment(Struct, frozen=True):
@@ -103,12 +107,12 @@ class ShownEnvironment(Struct, frozen=True):
     def comment_on(self, unit: str, number: int) -> PlanComment:
         """Return one unit's part of the shown record of pull request `number`."""
         is_fully_pending = unit in self.pending
-        pending_changes = self.pending_destructions.get(unit)
+        pending_part = self.pending_destructions.get(unit)  # set only if the unit is partly pending
         replacements = self.replacements.get(unit, Replacements())
         return PlanComment(
             number,
             own=self.units.get(unit, ShownUnit()),
-            pending=pending_changes,
+            pending=pending_part,
             inputs=replacements.inputs,
             targets=replacements.targets,
             on_base=is_fully_pending,
@@ -153,25 +157,25 @@ def read_shown(comment: str) -> ShownRecord | None:
     return decode_record(match[1], ShownRecord)
 
 
-def with_first_shown(comment: str, now: int, limit: int, *, replaced: str = "", last_edit: int = 0) -> str:
+def with_first_shown(comment: str, now: int, limit: int, *, previous_comment: str = "", last_edit: int = 0) -> str:
     """Add to the shown record since when each change has been shown, within `limit` bytes.
 
-    `replaced` is the comment's previous text, written at `last_edit`. Its changes keep their time. New ones get `now`.
+    The changes in `previous_comment`, which was written at `last_edit`, keep their time. New ones get `now`.
     """
     record = read_shown(comment)
     if record is None:
         return comment
-    old_record = read_shown(replaced)
+    old_record = read_shown(previous_comment)
     environments = {}
     for name, shown in record.environments.items():
         before = old_record.environments.get(name) if old_record else None
         earlier_times = before.first_shown(last_edit) if before and before.project == shown.project else {}
         environments[name] = replace(shown, since=tuple(earlier_times.get(change, now) for change in shown.changes()))
     dated = _SHOWN_LINE.sub(_record_line(replace(record, environments=environments)), comment)
-    # The comment's last line, a hidden summary of the whole plan, only informs reviewers. Shrink it to make room.
-    if len(dated.encode()) > limit and (plan_summary := read_record(dated)):
+    # If the times make the comment too long, shrink the plan summary, because it approves nothing.
+    if len(dated.encode()) > limit and (plan_summary := read_plan_summary(dated)):
         without_summary = dated.rstrip().removesuffix(last_line(dated))
-        dated = with_record(without_summary, plan_summary, limit)
+        dated = with_plan_summary(without_summary, plan_summary, limit)
     # If the times do not fit, each change counts as first shown at the comment's last edit, which never approves more.
     return dated if len(dated.encode()) <= limit else comment
 
@@ -188,7 +192,7 @@ def _record_line(record: ShownRecord) -> str:
 def _shown_environment(environment: EnvironmentReport, shown_by_unit: Mapping[str, ShownUnit]) -> ShownEnvironment:
     """Separate the pull request's own changes from the pending ones."""
     plans = [plan for plan in environment.units if plan.unit in shown_by_unit]
-    fully_pending_units = tuple(plan.unit for plan in plans if plan.on_base)
+    fully_pending_units = tuple(plan.unit for plan in plans if plan.on_base)  # The base has the same changes.
     with_own_changes = [plan for plan in plans if not (plan.on_base or plan.is_uncompared)]
     own_changes = {plan.unit: shown_by_unit[plan.unit] for plan in with_own_changes}
     pending_destructions = {}

@@ -87,7 +87,7 @@ def local_work(access: StateAccess, remote_tips: Mapping[str, str]) -> LocalWork
     return LocalWork(local_tips, ahead, claim=assessment, lease=lease, runs=runs)
 
 
-def check_no_local_run(refs: StateRefs, work: LocalWork) -> None:
+def check_no_active_local_run(refs: StateRefs, work: LocalWork) -> None:
     """Raise NYL-LEASE-HELD if a local run may be alive, or NYL-LEASE-BROKEN after `nyl lease break --local`."""
     assessment = work.claim
     if assessment is not None and (assessment.status is LeaseAvailability.HELD or breaks_of(work.lease)):

@@ -23,7 +23,7 @@ from nyl.core.structs import replace
 from nyl.git.history import is_ancestor
 from nyl.git.remote.local import EmbeddedRemote
 from nyl.git.updates import RefUpdate
-from nyl.state.admin.local import LocalWork, check_no_local_run, commits_beyond, local_work
+from nyl.state.admin.local import LocalWork, check_no_active_local_run, commits_beyond, local_work
 from nyl.state.model.coordination import LeaseState
 from nyl.state.model.lease import breaks_of
 from nyl.state.model.paths import RunRefKind
@@ -61,9 +61,10 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     access = online.access
     last_seen_tips = access.seen.remembered_tips()  # the remote's state refs when nyl last fetched or pushed them
     work = local_work(access, last_seen_tips)
-    check_no_local_run(access.refs, work)
+    check_no_active_local_run(access.refs, work)
     if work.is_nothing:
-        await_import(online, request, wait)
+        # With local work, a broken lease must not stop the command, because that work blocks `nyl recover` here.
+        check_lease_not_broken(online, request, wait)
         return Published({})
     fetched = access.fetch_tips()
     access.seen.check(fetched.commits)  # Raises if the remote has lost commits.
@@ -85,16 +86,16 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     return published
 
 
-def await_import(online: StateStore, request: "RunRequest", wait: timedelta | None) -> None:
+def check_lease_not_broken(online: StateStore, request: "RunRequest", wait: timedelta | None) -> None:
     """Raise NYL-LEASE-BROKEN if the remote's lease is broken, unless its dead run is imported within `wait`.
 
     After `nyl lease break`, commands stop until `nyl recover` or a reconcile has imported the run that had the lease.
-    `publish` must not stop while it has local work, because that work blocks `nyl recover` in this clone.
     """
     access = online.access
     if breaks_of(access.lease(access.fetch_tips())):
-        # The lease itself is not needed. With `imports=False`, `take` does the waiting, and raises the error.
-        online.take(replace(request, imports=False), wait).release()
+        # A command that imports nothing cannot take a broken lease. So `take` waits, and then raises the error.
+        session = online.take(replace(request, imports=False), wait)
+        session.release()
 
 
 def _push_under_lease(access: StateAccess, session: "Session") -> Published:
@@ -113,7 +114,7 @@ def _push_under_lease(access: StateAccess, session: "Session") -> Published:
 def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Published:
     """Push the local commits and runs. `before` has the remote's expected tips. Raises NYL-PUSH-REFUSED."""
     refs = access.refs
-    check_no_local_run(refs, work)
+    check_no_active_local_run(refs, work)  # A local run may have started while `publish` waited for the lease.
     runs = tuple(sorted(work.runs))
     updates = [RefUpdate(ref, new=commit, expected=before.at(ref)) for ref, commit in work.ahead.items()]
     updates += run_updates(work)
@@ -132,8 +133,8 @@ def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Publish
 def run_updates(work: LocalWork) -> list[RefUpdate]:
     """Return the updates that publish the local copy's per-run refs.
 
-    Those are each unimported run's run ref and its signals ref, which has the holds that were sent to it. They also
-    include all evidence refs, which keep an imported run's checkpoints while an uncertain unit may need them.
+    A dead run that awaits its import has a run ref, and a *signals ref* with the holds that were sent to it. After the
+    import, an *evidence ref* keeps its checkpoints while an uncertain unit may need them.
     """
     local = work.tips
     refs = local.refs
@@ -143,12 +144,20 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
         *map(refs.evidence, local.of_runs(RunRefKind.EVIDENCE)),
     }
     updates = [RefUpdate(ref, commit, None) for ref, commit in local.commits.items() if ref in refs_to_publish]
-    # A LANDED lease means that the last local run pushed its transition commit, and died before its cleanup. `retired`
-    # lists the runs that it imported and wanted to keep as evidence. Publish their run refs as evidence refs.
-    if work.lease and work.lease.state is LeaseState.LANDED:
-        run_tips = local.of_runs(RunRefKind.RUNS)
-        updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in work.lease.retired if run in run_tips]
-    return updates
+    return [*updates, *_unfinished_evidence_updates(work)]
+
+
+def _unfinished_evidence_updates(work: LocalWork) -> list[RefUpdate]:
+    """Return the updates for the evidence refs that a local run did not live to create.
+
+    Suppose that run A imported run B and pushed its transition commit, which marks its lease LANDED. A then died before
+    it renamed B's run ref to an evidence ref. The remote receives that ref under the new name.
+    """
+    if not (work.lease and work.lease.state is LeaseState.LANDED):
+        return []
+    runs_to_keep = work.lease.retired  # B
+    run_tips = work.tips.of_runs(RunRefKind.RUNS)
+    return [RefUpdate(work.tips.refs.evidence(run), run_tips[run], None) for run in runs_to_keep if run in run_tips]
 
 
 def _delete_local_refs(access: StateAccess, published: RefTips) -> None:

@@ -14,7 +14,7 @@ from nyl.core.ids import new_id
 from nyl.git.config import Identity
 from nyl.git.remote.local import EmbeddedRemote
 from nyl.git.updates import RefUpdate
-from nyl.state.admin.local import LocalWork, check_no_local_run, commits_beyond, local_work
+from nyl.state.admin.local import LocalWork, check_no_active_local_run, commits_beyond, local_work
 from nyl.state.model.commit_message import (
     ENVIRONMENT,
     EVALUATED_AT,
@@ -62,8 +62,8 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
 
     Both arguments use the same clone: `access` as a normal command does, and `local` as a --local command does.
 
-    Raises the errors of `check_no_local_run`, NYL-PUSH-REFUSED if a state ref is checked out, and NYL-STATE-IN-USE if
-    another environment's work would be dropped too.
+    Raises the errors of `check_no_active_local_run`, NYL-PUSH-REFUSED if a state ref is checked out, and
+    NYL-STATE-IN-USE if another environment's work would be dropped too.
     """
     # Local work is whatever the clone has beyond the remote's tips, as last fetched by nyl or by `git fetch`.
     fetched_tips = access.seen.newest_known_tips()
@@ -72,7 +72,7 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
     # Marker refs remember the commits that --local commands have seen. If they remained, the next one would report a
     # rewritten history. They are deleted even without work, because the user may have deleted the local refs with Git.
     marker_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
-    check_no_local_run(access.refs, work)
+    check_no_active_local_run(access.refs, work)
     if work.is_nothing:
         clone_refs.push(marker_deletions)
         return Dropped()

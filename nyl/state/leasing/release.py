@@ -3,12 +3,12 @@
 Suppose that a run has deployed `db` and pushed its transition commit. One more push deletes its lease, its run ref, and
 its *signals ref*, to which `nyl hold` pushes holds during a run. The caller chooses a method of `LeaseRelease`:
 
-    The run                                Method                       Run ref    Signals ref
-    ends normally, or did nothing          release_and_delete_refs      deleted    deleted
-    is cancelled after its transition      release_keeping_late_holds   deleted    kept if it has an unrecorded hold
-    is cancelled with progress or holds    release_for_import           kept       kept if it has a hold
+    The run                              Method                            Run ref  Signals ref
+    ends normally, or did nothing        release_and_delete_refs           deleted  deleted
+    is cancelled after its transition    release_keeping_unrecorded_holds  deleted  kept if the transition lacks a hold
+    is cancelled with progress or holds  release_for_import                kept     kept if it has a hold
 
-A hold can arrive at any time. It moves the signals ref, so that the push fails instead of deleting the hold.
+A *late hold* arrives after the run's last fetch. It moves the signals ref, so that the push fails instead of losing it.
 `release_for_import` then pushes again and keeps that ref. The other methods leave all refs as they are.
 
 If the run took over after `nyl lease break`, and ends without the transition commit that records the break, the push
@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.git.updates import RefUpdate
-from nyl.state.leasing.grants import Consumed, Grant, Handover, lease_after
+from nyl.state.leasing.grants import Consumed, Grant, Handover, write_lease_to_restore
 from nyl.state.leasing.outage import check_refusals
 from nyl.state.leasing.run_refs import OwnRefs
 from nyl.state.model.documents import Hold
@@ -37,11 +37,10 @@ class Released(Struct, frozen=True):
     """The result of releasing a lease."""
 
     late_holds: Mapping[str, Hold] = {}
-    """The holds that arrived after the run's last fetch, by unit."""
     error: NylError | None = None
     """Set by `Session` if the release failed after the transition commit. The remaining refs block no other run."""
     ended: bool = True
-    """False if `late_holds` prevented the release. The run must record them in a transition, and release again."""
+    """Whether the lease was released. If `late_holds` prevented that, the run must record them, and release again."""
 
 
 class LeaseRelease:
@@ -71,7 +70,7 @@ class LeaseRelease:
         is_released = self._release(keep_run_ref=False, keep_signals=False, handover=handover)
         return Released(late_holds=_new_holds(known_holds, self._own_refs.holds), ended=is_released)
 
-    def release_keeping_late_holds(self) -> Released:
+    def release_keeping_unrecorded_holds(self) -> Released:
         """Release the lease and delete the run ref. Keep the signals ref for holds that the transition lacks."""
         unrecorded_holds = _new_holds(self.committed_holds, self._own_refs.holds)
         # If a hold prevents this, the refs can stay: after the transition commit, the lease blocks no other run.
@@ -85,42 +84,47 @@ class LeaseRelease:
         return Released()
 
     def _release(self, *, keep_run_ref: bool, keep_signals: bool, handover: Handover | None = None) -> bool:
-        """Push the release, and retry after a failure. Return False if new holds prevented it."""
-        own_refs = self._own_refs
-        final_position = own_refs.position
-        new_run_commit = None  # deletes the run ref
+        """Release the lease. Return False if late holds prevented it."""
         if keep_run_ref:
-            final_position = own_refs.write_finished_run()
-            new_run_commit = final_position.run_tip
-        unexplained_failures = 0
+            final_position = self._own_refs.write_finished_run()
+            new_run_commit = final_position.run_tip  # the commit that was just written
+        else:
+            final_position = self._own_refs.position
+            new_run_commit = None  # deletes the run ref
+        if not self._push_release(new_run_commit, keep_signals, handover):
+            return False
+        self._own_refs.mark_pushed(final_position)
+        self.is_released = True
+        return True
+
+    def _push_release(self, new_run_commit: str | None, keep_signals: bool, handover: Handover | None) -> bool:
+        """Push until the lease is released, and return True. Return False if the push would lose a late hold."""
+        own_refs = self._own_refs
         fetched = self._grant.tips
         known_holds = dict(own_refs.holds)
         sent_lease_commits = set[str | None]()
+        unexplained_failures = 0
         for _ in range(_RELEASE_ATTEMPTS):
-            # None deletes the lease. A commit restores the broken one.
-            new_lease_commit = lease_after(self._access, own_refs.committer, own_refs.position, self._grant.runs)
-            sent_lease_commits.add(new_lease_commit)
-            updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals)
+            # 1. Push. Unless a broken lease must be restored, `restored` is None, which deletes the lease.
+            restored = write_lease_to_restore(self._access, own_refs.committer, own_refs.position, self._grant.runs)
+            sent_lease_commits.add(restored)
+            updates = self._own_updates(restored, new_run_commit, keep_signals or own_refs.holds != known_holds)
             updates += self.imported_refs.updates(fetched)
             result = handover.release(self._access, updates) if handover else self._access.push(updates, "release")
             if own_refs.is_confirmed_by(result):
-                break
+                return True
+            # 2. Fetch, because only the response may have been lost.
             fetched = self._access.fetch_tips()
             if self._shows_release(fetched, new_run_commit, sent_lease_commits):
-                break
-            have_refs_moved = own_refs.catch_up(fetched)  # also adds new holds to `own_refs.holds`
-            would_delete_new_holds = own_refs.holds != known_holds and not keep_signals
-            if would_delete_new_holds:
-                if not keep_run_ref:
-                    return False
-                keep_signals = True  # The run that imports this one records the holds too.
+                return True
+            # 3. Prepare the next attempt. A late hold is safe if the signals ref stays, or the run awaits an import.
+            have_refs_moved = own_refs.catch_up(fetched)  # also adds late holds to `own_refs.holds`
+            can_keep_holds = keep_signals or new_run_commit is not None
+            if own_refs.holds != known_holds and not can_keep_holds:
+                return False
             unexplained_failures = 0 if have_refs_moved else unexplained_failures + 1
             check_refusals(self._access, unexplained_failures, result)  # Raises after a few in a row.
-        else:
-            raise contended(self._access.refs, _RELEASE_ATTEMPTS)
-        own_refs.adopt(final_position)  # notes that the push succeeded
-        self.is_released = True
-        return True
+        raise contended(self._access.refs, _RELEASE_ATTEMPTS)
 
     def _shows_release(self, fetched: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
         """Check whether a fetch shows that the lease is released, although no response has said so."""

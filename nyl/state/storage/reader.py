@@ -3,6 +3,13 @@
 Suppose that a run has recorded a new result for `db`. `DocumentReader.state` compares each file's blob ID with the last
 state that it read, which it keeps in memory and on disk. It then parses only the files of `db`.
 
+The documents of one *role*, such as the desired units, are cached together as a `Section`, under these keys:
+
+    A unit's document    `db`, or for an observation its type, a NUL and `db`
+    A promotion          the name of its PromotionPath
+    state.yaml           `desired` or `observed`, because each branch has one
+    environment.yaml     ''
+
 A file that is read separately, such as a lease or a checkpoint, has its parsed YAML cached on disk by blob ID.
 """
 
@@ -41,11 +48,9 @@ from nyl.state.storage.stored_secrets import SecretCollector
 _T = TypeVar("_T")
 
 _ENVIRONMENT_KEY = ""
-"""The key of environment.yaml, which has neither a unit nor a name."""
 OBSERVATION_SEPARATOR = "\0"
-"""Separates an observation's type from its unit. It cannot occur in a name."""
 _DESIRED_BRANCH, _OBSERVED_BRANCH = FileRole.DESIRED.value, FileRole.OBSERVED.value
-ROLES_OF = {_DESIRED_BRANCH: DESIRED_ROLES, _OBSERVED_BRANCH: OBSERVED_ROLES - {FileRole.ARTIFACT}}
+ROLES_BY_BRANCH = {_DESIRED_BRANCH: DESIRED_ROLES, _OBSERVED_BRANCH: OBSERVED_ROLES - {FileRole.ARTIFACT}}
 """The roles of the files to read from each branch. Artifacts are left out, because they are read on demand."""
 
 
@@ -59,7 +64,7 @@ class StoredFile(Struct, frozen=True):
 Tree = Mapping[str, TreeEntry]
 """One commit's files by path."""
 Files = Mapping[FileRole, Mapping[str, StoredFile]]
-"""A state's files by role and `_section_key`. The documents of one role are cached together as a `Section`."""
+"""A state's files by role and key."""
 
 
 class StateDocuments(Struct, frozen=True):
@@ -92,7 +97,9 @@ class DocumentReader:
         self._state_cache = StateCache(cache, environment)
         self._last_state: CachedState | None = None
         self._read_from_run_refs: dict[int, object] = {}
-        """The documents that `read_by_unit` has decoded, by `id()`. Caching them needs no second decoding."""
+        """The documents from dead runs' refs, by `id()`. An import writes these same objects, already decoded."""
+
+    # Reading and caching a whole state
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
         """Read all state documents. `record` is None unless both commits have state.yaml."""
@@ -105,7 +112,7 @@ class DocumentReader:
             for document in section.documents.values():
                 self._secret_collector.collect(document)
         records_by_branch = cached.states.documents
-        is_on_both_branches = records_by_branch.keys() == ROLES_OF.keys()
+        is_on_both_branches = records_by_branch.keys() == ROLES_BY_BRANCH.keys()
         return StateDocuments(
             record=records_by_branch[_DESIRED_BRANCH] if is_on_both_branches else None,
             environment_record=cached.environments.documents.get(_ENVIRONMENT_KEY),
@@ -154,7 +161,7 @@ class DocumentReader:
         as_read: dict[str, _T] = {}
         for key, document in written.items():
             if id(document) in self._read_from_run_refs:
-                as_read[key] = document  # An import writes the very object that it read from a dead run's ref.
+                as_read[key] = document  # It was decoded from Git already.
             else:
                 # Encode and decode the document, so that it equals what another process would read from Git.
                 as_read[key] = codec.round_tripped(kind, document, files[key].origin)
@@ -187,24 +194,13 @@ class DocumentReader:
         documents = {key: changed[key] if key in changed else cached.documents[key] for key in files}
         return Section({key: file.blob for key, file in files.items()}, documents)
 
-    def artifact(
-        self, observed_commit: str, unit: str, name: str, expected: str, paths: StatePaths | None = None
-    ) -> Data:
-        """Read an artifact and verify its digest. Pass `paths` for a commit from before the state was moved."""
-        path = (paths or self._paths).artifact(unit, name)
-        return self._read_artifact(Origin(observed_commit, path), self.object_id(observed_commit, path), expected)
+    def _state_files(self, desired_commit: str, observed_commit: str) -> Files:
+        listings = {commit: self.tree(commit) for commit in dict.fromkeys((desired_commit, observed_commit))}
+        desired = (desired_commit, listings[desired_commit])
+        observed = (observed_commit, listings[observed_commit])
+        return state_files(self._paths, desired, observed)
 
-    def changed_since(self, before: str, observed_commit: str) -> frozenset[str]:
-        """Return the units whose observed documents differ, or all units if a history rewrite removed `before`."""
-        if before == observed_commit:
-            return frozenset()
-        old = self._observed_blobs(before) if self._objects.resolve(before) else {}
-        new = self._observed_blobs(observed_commit)
-        return frozenset(unit for unit in old.keys() | new.keys() if old.get(unit) != new.get(unit))
-
-    def _observed_blobs(self, commit: str) -> dict[str, str]:
-        found = ((self._paths.parse(path), entry.oid) for path, entry in self.tree(commit).items())
-        return {parsed.unit: blob for parsed, blob in found if parsed and parsed.role is FileRole.OBSERVED}
+    # Reading single documents
 
     def state_record(self, commit: str) -> StateRecord | None:
         """Read a commit's state.yaml, if it has one."""
@@ -214,47 +210,6 @@ class DocumentReader:
             if blob
             else None
         )
-
-    def is_live(self, commit: str) -> bool:
-        """Check whether a commit contains the environment's state, and that state has not moved elsewhere.
-
-        A state.yaml that cannot be read counts as such a state.
-        """
-        try:
-            record = self.state_record(commit)
-        except NylError:
-            return True
-        return record is not None and record.moved is None and record.environment == self._environment
-
-    def contents(self, blobs: Iterable[str]) -> dict[str, bytes]:
-        """Read blobs by id."""
-        return self._objects.read_many(blobs)
-
-    def contains_any_state(self, commit: str) -> bool:
-        """Check whether a commit contains any environment's state, in any directory."""
-        return any(path == "state.yaml" or path.endswith("/state.yaml") for path in self._objects.tree(commit))
-
-    def object_id(self, commit: str, path: str) -> str | None:
-        """Return a path's object id without listing the tree; None if the path does not exist."""
-        return self._objects.resolve(f"{commit}:{path}", peel="")
-
-    def checkpoint_artifacts(
-        self, checkpoint: Checkpoint, files: Mapping[str, StoredFile], commit: str
-    ) -> dict[str, Data]:
-        """Read and verify a checkpoint's artifacts. `files` has the run ref's files by artifact name."""
-        observed = checkpoint.observed
-        digests = observed.receipt.artifacts if observed.receipt else {}
-        if observed.condition is not None or checkpoint.work is Work.TEARDOWN:
-            # The receipt is from an earlier execution, so its artifacts may be only in the state. Skip those.
-            digests = {name: expected for name, expected in digests.items() if name in files}
-        return {
-            name: self._read_artifact(
-                files[name].origin if name in files else Origin(commit, f"artifact {name}"),
-                files[name].blob if name in files else None,
-                expected,
-            )
-            for name, expected in digests.items()
-        }
 
     def read_document(self, wanted: Codec[_T], file: StoredFile) -> _T:
         """Read one document of the kind `wanted`."""
@@ -280,26 +235,13 @@ class DocumentReader:
         contents = self._objects.read_many(origins)
         return {blob: codec.parse(contents[blob], origin) for blob, origin in origins.items()}
 
-    def _state_files(self, desired_commit: str, observed_commit: str) -> Files:
-        listings = {commit: self.tree(commit) for commit in dict.fromkeys((desired_commit, observed_commit))}
-        desired = (desired_commit, listings[desired_commit])
-        observed = (observed_commit, listings[observed_commit])
-        return state_files(self._paths, desired, observed)
-
-    def tree(self, commit: str, paths: StatePaths | None = None) -> Mapping[str, TreeEntry]:
-        """Return a commit's files under the state directory or that of `paths`, by path from the root."""
-        directory = (paths or self._paths).path
-        if directory and self.object_id(commit, directory) is None:
-            return {}
-        return self._objects.tree(commit, directory)
-
     def _decode_section(
         self, kind: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
     ) -> dict[str, _T]:
         documents = {}
         for key, file in files.items():
-            unit = key.rpartition(OBSERVATION_SEPARATOR)[2]  # An observation's key starts with its type.
-            self._check_unit_and_environment(parsed_by_blob[file.blob], unit, file.origin)
+            name = key.rpartition(OBSERVATION_SEPARATOR)[2]  # `db`, if the document belongs to a unit
+            self._check_unit_and_environment(parsed_by_blob[file.blob], name, file.origin)
             documents[key] = self._decode(kind, parsed_by_blob, file)
         return documents
 
@@ -317,6 +259,33 @@ class DocumentReader:
         elif "environment" in value:
             check_environment(origin, value["environment"], self._environment)
 
+    # Reading artifacts
+
+    def artifact(
+        self, observed_commit: str, unit: str, name: str, expected: str, paths: StatePaths | None = None
+    ) -> Data:
+        """Read an artifact and verify its digest. Pass `paths` for a commit from before the state was moved."""
+        path = (paths or self._paths).artifact(unit, name)
+        return self._read_artifact(Origin(observed_commit, path), self.object_id(observed_commit, path), expected)
+
+    def checkpoint_artifacts(
+        self, checkpoint: Checkpoint, files: Mapping[str, StoredFile], commit: str
+    ) -> dict[str, Data]:
+        """Read and verify a checkpoint's artifacts. `files` has the run ref's files by artifact name."""
+        observed = checkpoint.observed
+        digests = observed.receipt.artifacts if observed.receipt else {}
+        if observed.condition is not None or checkpoint.work is Work.TEARDOWN:
+            # The receipt is from an earlier execution, so its artifacts may be only in the state. Skip those.
+            digests = {name: expected for name, expected in digests.items() if name in files}
+        return {
+            name: self._read_artifact(
+                files[name].origin if name in files else Origin(commit, f"artifact {name}"),
+                files[name].blob if name in files else None,
+                expected,
+            )
+            for name, expected in digests.items()
+        }
+
     def _read_artifact(self, origin: Origin, blob: str | None, expected: str) -> Data:
         from nyl.core.yaml import io as yamlio
 
@@ -327,6 +296,50 @@ class DocumentReader:
             raise corrupt(origin, "its content does not match the digest in the receipt")
         self._secret_collector.collect_artifact(expected, value)
         return value
+
+    # Looking into commits
+
+    def is_live(self, commit: str) -> bool:
+        """Check whether a commit contains the environment's state, and that state has not moved elsewhere.
+
+        A state.yaml that cannot be read counts as such a state.
+        """
+        try:
+            record = self.state_record(commit)
+        except NylError:
+            return True
+        return record is not None and record.moved is None and record.environment == self._environment
+
+    def contents(self, blobs: Iterable[str]) -> dict[str, bytes]:
+        """Read blobs by id."""
+        return self._objects.read_many(blobs)
+
+    def contains_any_state(self, commit: str) -> bool:
+        """Check whether a commit contains any environment's state, in any directory."""
+        return any(path == "state.yaml" or path.endswith("/state.yaml") for path in self._objects.tree(commit))
+
+    def object_id(self, commit: str, path: str) -> str | None:
+        """Return a path's object id without listing the tree; None if the path does not exist."""
+        return self._objects.resolve(f"{commit}:{path}", peel="")
+
+    def tree(self, commit: str, paths: StatePaths | None = None) -> Mapping[str, TreeEntry]:
+        """Return a commit's files under the state directory or that of `paths`, by path from the root."""
+        directory = (paths or self._paths).path
+        if directory and self.object_id(commit, directory) is None:
+            return {}
+        return self._objects.tree(commit, directory)
+
+    def changed_since(self, before: str, observed_commit: str) -> frozenset[str]:
+        """Return the units whose observed documents differ, or all units if a history rewrite removed `before`."""
+        if before == observed_commit:
+            return frozenset()
+        old = self._observed_blobs(before) if self._objects.resolve(before) else {}
+        new = self._observed_blobs(observed_commit)
+        return frozenset(unit for unit in old.keys() | new.keys() if old.get(unit) != new.get(unit))
+
+    def _observed_blobs(self, commit: str) -> dict[str, str]:
+        found = ((self._paths.parse(path), entry.oid) for path, entry in self.tree(commit).items())
+        return {parsed.unit: blob for parsed, blob in found if parsed and parsed.role is FileRole.OBSERVED}
 
 
 def observations_by_unit(observations: Mapping[str, Observation]) -> dict[str, dict[ObservationType, Observation]]:
@@ -352,15 +365,15 @@ def state_files(paths: StatePaths, desired: tuple[str, Tree], observed: tuple[st
     for branch, (commit, tree) in ((_DESIRED_BRANCH, desired), (_OBSERVED_BRANCH, observed)):
         for path, entry in tree.items():
             file = paths.parse(path)
-            if file and file.role in ROLES_OF[branch]:
+            if file and file.role in ROLES_BY_BRANCH[branch]:
                 files[file.role][_section_key(file, branch)] = StoredFile(Origin(commit, path), entry.oid)
     return files
 
 
 def _section_key(file: StateFile, branch: str) -> str:
     """Return the key that tells a file from the others of its role. It is a string, because the cache is JSON."""
-    if file.role is FileRole.OBSERVATION:  # `db` has one file for each type, such as drift
+    if file.role is FileRole.OBSERVATION:
         return f"{file.name}{OBSERVATION_SEPARATOR}{file.unit}"
-    if file.role is FileRole.STATE:  # each branch has a state.yaml
+    if file.role is FileRole.STATE:
         return branch
-    return file.unit or file.name  # `db`, a PromotionPath, or '' for the environment's own file
+    return file.unit or file.name

@@ -5,7 +5,7 @@
     key tag           from the unit's execution key, to find an image that `prod` built before
     shared key tag    from that key without the environment's name in `spec.tags`, to find the image that `dev` built
 
-The image must be for the right platform. If it has several, it must be *complete*, or *intact*: the registry still has
+The image must be for the right platform. If it has several platforms, it must be *complete*: the registry still has
 the image of each. With `--reapply`, nyl builds anyway, and without the cache.
 
 It then sets `spec.tags` and a *digest tag*, `nyl-sha256-<digest>`, which protects the image from garbage collection.
@@ -117,10 +117,11 @@ def _publish(
 ) -> Outcome:
     registry = access.registry
     tag = key_tag(context.execution_key)
-    is_forced = _is_rebuild_forced(context.receipt, tag, is_still_stored=stored.from_receipt in stored.intact)
+    has_deployed_image = stored.from_receipt in stored.complete
+    is_forced = _is_rebuild_forced(context.receipt, tag, is_still_stored=has_deployed_image)
     reused = None if is_forced else _reusable_image(stored, spec, registry)
     if reused:
-        pushed: PushedImage | Failed | Uncertain = PushedImage(reused.digest, versions={})
+        pushed: PushedImage | Failed | Uncertain = PushedImage(reused.digest, versions={})  # No build tool has run.
     else:
         pushed = _build(unit, spec, context, access, stored.by_key_tag, is_forced=is_forced)
     if not isinstance(pushed, PushedImage):
@@ -139,7 +140,7 @@ def _publish(
 def _reusable_image(stored: StoredImages, spec: ImageSpec, registry: Registry) -> ImageManifest | None:
     """Prefer the environment's own image, so that a rollback deploys the digest that it ran before."""
     for image in (stored.by_key_tag, stored.by_shared_key_tag):
-        if image and image in stored.intact and _matches_platform(image, spec, registry):
+        if image and image in stored.complete and _matches_platform(image, spec, registry):
             return image
     return None
 
@@ -176,7 +177,7 @@ def _build(
             access.registry,
             tag,
             access.login_file,
-            known=earlier_digest,
+            earlier_digest,
             secret_files=files,
             epoch=epoch,
             is_forced=is_forced,
@@ -190,19 +191,16 @@ def _build(
 def _is_rebuild_forced(receipt: ReceiptFacts, own_key_tag: str, *, is_still_stored: bool) -> bool:
     """Return whether an operator requested a new build with `--reapply`.
 
-    A driver does not see that option. `receipt.drifted` is set both for it and for drift, which is a deleted image.
-
-        The receipt's image    The unit runs because of
-        was never built        --reapply if `drifted`, because there was no image to delete
-        was deleted            drift or new inputs, so another stored image may be reused
-        is still stored        --reapply if `drifted`, or if the receipt has this key tag (unchanged inputs)
+    A driver sees only `receipt.drifted`, which is set both for that option and for drift, which is a deleted image.
     """
-    if not receipt_digests(receipt):
-        return receipt.drifted
-    if not is_still_stored:
+    is_reapply_or_drift = receipt.drifted
+    if not receipt_digests(receipt):  # No image was deployed, so none can have been deleted.
+        return is_reapply_or_drift
+    if not is_still_stored:  # The image was deleted, so another stored one may be reused.
         return False
     # The retry of a failed --reapply does not set `drifted`, but nothing else runs a unit with unchanged inputs.
-    return receipt.drifted or own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())
+    has_unchanged_inputs = own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())
+    return is_reapply_or_drift or has_unchanged_inputs
 
 
 def _matches_platform(manifest: ImageManifest, spec: ImageSpec, registry: Registry) -> bool:

@@ -43,7 +43,7 @@ class StoredImages(Struct, frozen=True):
     by_shared_key_tag: ImageManifest | None
     """Another environment may have built this image."""
     from_receipt: ImageManifest | None
-    intact: tuple[ImageManifest, ...]
+    complete: tuple[ImageManifest, ...]
     """The images above, except for an index that lists a deleted image."""
 
 
@@ -94,8 +94,8 @@ def stored_images(unit: ResolvedUnit, context: ExecutionContext, registry: Regis
     recorded = receipt_digests(context.receipt)
     from_receipt = registry.manifest(recorded[0]) if recorded else None
     images = (by_key_tag, by_shared_key_tag, from_receipt)
-    intact = tuple(image for image in images if image and is_complete(image, registry))
-    return StoredImages(by_key_tag, by_shared_key_tag, from_receipt, intact)
+    complete = tuple(image for image in images if image and is_complete(image, registry))
+    return StoredImages(by_key_tag, by_shared_key_tag, from_receipt, complete)
 
 
 def colliding_preview_tags(spec: ImageSpec, other: Mapping[str, Any] | None) -> tuple[str, ...]:
@@ -145,7 +145,7 @@ def set_nyl_tags(
     A build has already pushed the key tag, unless that tag existed.
     """
     _set_digest_tags(manifest, registry)
-    for image in stored.intact:
+    for image in stored.complete:
         if image != manifest:
             _protect_replaced_image(image, registry, context)
     own_tag = key_tag(context.execution_key)

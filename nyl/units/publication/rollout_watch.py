@@ -87,9 +87,8 @@ class RolloutWatch:
         self.stale_statuses = StaleStatuses(kubectl, target, start)
 
         # For `wait`:
-        self._refresh_due_before_catalog: dict[str, float] = {}
-        self._refresh_due_after_catalog: dict[str, float] = {}
-        """When each Application's next refresh is due, before and after the catalog has synced."""
+        self._refresh_due: dict[tuple[str, bool], float] = {}
+        """When a refresh is due, by Application and by whether the catalog has synced. No entry means at once."""
         self._is_application_set_synced = False
         """Whether a preview's ApplicationSet has created exactly the published Applications."""
         self._shown_progress = ""
@@ -103,11 +102,12 @@ class RolloutWatch:
         rollout = None
         explain_at = time.monotonic() + _EXPLAIN_SECONDS
         for rollout, snapshot in self._poll(until):
+            has_requested_refresh = self._refresh_unhealthy(rollout, snapshot.live)
             # Keep waiting during a refresh, because a reported failure may still belong to an earlier attempt.
-            is_refreshing = self._refresh_unhealthy(rollout, snapshot.live) or _is_refreshing(rollout, snapshot.live)
+            is_refreshing = has_requested_refresh or _is_refreshing(rollout, snapshot.live)
             if rollout.state is State.HEALTHY:
                 # Argo CD has finished, but a container may still be crashing. In that case, poll again.
-                rollout = self._inspect_pods(rollout, snapshot)
+                rollout = self._check_for_crashes(rollout, snapshot)
                 if rollout.state is State.HEALTHY:
                     return rollout
                 self._show_causes(rollout)
@@ -115,16 +115,17 @@ class RolloutWatch:
                 self._show_progress(rollout)
                 # Argo CD deletes the Pods of a failed hook when it retries, so those are read immediately.
                 if time.monotonic() >= explain_at or any(each.is_retrying for each in rollout.findings):
-                    self._show_causes(self.inspector.explain_early(rollout))
+                    with_causes = self.inspector.explain_early(rollout)  # omits findings whose Pods cannot be listed
+                    self._show_causes(with_causes)
                     explain_at = time.monotonic() + _EXPLAIN_SECONDS
             else:  # BLOCKED or FAILED
                 break
         assert rollout is not None
-        return self.inspector.explain(rollout)
+        return self.inspector.explain(rollout)  # adds the Pods' problems to the findings
 
     def check(self, until: float) -> Rollout:
         """Return the present state, without waiting for the rollout to finish. Raises QueryFailed and NylError."""
-        context = self._kubectl.context
+        context = self._kubectl.context  # `polls` yields at least once, even if the time is over.
         # `_look` requests a refresh of each status that is too old. Poll until Argo CD has renewed those.
         for _ in polls(context, min(time.monotonic() + _STALE_WAIT_SECONDS, until)):
             rollout, snapshot = self._look()
@@ -132,7 +133,7 @@ class RolloutWatch:
                 break
         # A container that has just crashed is *undecided*. Watch for up to a minute whether it recovers or loops.
         for _ in polls(context, min(time.monotonic() + STABLE_AFTER.total_seconds(), until)):
-            inspected = self._inspect_pods(rollout, snapshot)
+            inspected = self._check_for_crashes(rollout, snapshot)
             if inspected.state >= State.DEGRADED or not any(each.is_undecided for each in inspected.findings):
                 break
             self._show_causes(inspected)
@@ -157,18 +158,6 @@ class RolloutWatch:
         if len(consecutive_errors) > 1:
             raise consecutive_errors[0]
 
-    def _look_at_preview(self, application_set: ApplicationSet) -> tuple[Rollout, ClusterSnapshot]:
-        """Like `_look`, but also refresh an outdated ApplicationSet, and stop the syncs that block the new tree."""
-        if not self._is_application_set_synced:
-            application_set.refresh()
-        rollout, snapshot = self._look()
-        not_deleted = {name for name, live in snapshot.live.items() if live.metadata.deletion_timestamp is None}
-        with_published_source = snapshot.revisions.keys()
-        published = set(map(str, self._applications))
-        self._is_application_set_synced = not_deleted == published and with_published_source == published
-        application_set.stop_obsolete_syncs(snapshot.live, snapshot.revisions)
-        return rollout, snapshot
-
     def _look(self) -> tuple[Rollout, ClusterSnapshot]:
         """Read the Applications from the cluster once, and judge them by Argo CD's status."""
         sources = {str(application): application.source for application in self._applications}
@@ -185,12 +174,24 @@ class RolloutWatch:
         judge = judge_rollout if self._application_set is None else judge_preview
         return judge(self._applications, snapshot), snapshot
 
+    def _look_at_preview(self, application_set: ApplicationSet) -> tuple[Rollout, ClusterSnapshot]:
+        """Like `_look`, but also refresh an outdated ApplicationSet, and stop the syncs that block the new tree."""
+        if not self._is_application_set_synced:
+            application_set.refresh()
+        rollout, snapshot = self._look()
+        not_deleted = {name for name, live in snapshot.live.items() if live.metadata.deletion_timestamp is None}
+        with_published_source = snapshot.revisions.keys()
+        published = set(map(str, self._applications))
+        self._is_application_set_synced = not_deleted == published and with_published_source == published
+        application_set.stop_obsolete_syncs(snapshot.live, snapshot.revisions)
+        return rollout, snapshot
+
     def _read_applications(self, names: Collection[str]) -> Mapping[str, LiveApplication]:
         if self._application_set is not None:
             return self._application_set.applications(names)
         return self._kubectl.read(names, self._catalog)
 
-    def _inspect_pods(self, rollout: Rollout, snapshot: ClusterSnapshot) -> Rollout:
+    def _check_for_crashes(self, rollout: Rollout, snapshot: ClusterSnapshot) -> Rollout:
         """Explain the findings, and look for a crash loop in the Applications that Argo CD reports as healthy."""
         return self.inspector.explain(rollout, [snapshot.live[name] for name in rollout.healthy])
 
@@ -220,18 +221,18 @@ class RolloutWatch:
         creating a CRD.
         """
         unhealthy = {finding.application for finding in rollout.findings}
-        due_times = self._refresh_due_before_catalog if self._catalog in unhealthy else self._refresh_due_after_catalog
+        is_catalog_synced = self._catalog not in unhealthy
         sources = ((str(application), application.source) for application in self._applications)
         matching = {name for name, source in sources if name in live and live[name].source == source}
         now = time.monotonic()
         names = set()
         for name in unhealthy & matching:
-            due = due_times.get(name)
+            due = self._refresh_due.get((name, is_catalog_synced))
             # Repeat only while the rollout can still succeed. `wait` does not return during a refresh, so another one
             # would delay the report of a failed sync.
             if due is None or (rollout.state.is_awaited and due <= now):
                 names.add(name)
-                due_times[name] = now + _REPEAT_REFRESH_SECONDS
+                self._refresh_due[name, is_catalog_synced] = now + _REPEAT_REFRESH_SECONDS
         return bool(names) and self._kubectl.refresh(names)
 
     def _has_published_directory(self, revision: str, directory: str) -> bool:

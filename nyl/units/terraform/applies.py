@@ -117,7 +117,7 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
         raise
     # Without a prediction, this reads the state and masks its sensitive values. Then the outputs can be printed.
     new_state = claim_new_state(workdir, predicted)
-    held_outputs.release()
+    held_outputs.release_stdout()
     if plan.is_empty:
         return Applied(messages, keeps_outputs=True, keeps_resources=True, removes_output=False)
     # Compare the actual outputs. One that is "known after apply" often keeps its value, and an old provider may apply

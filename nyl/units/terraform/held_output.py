@@ -2,18 +2,18 @@
 
 A plan may print a database password, which nyl learns only afterwards, when it reads the saved plan or the state:
 
-    with held.from_first_error():  # holds standard error
+    with held.from_first_error():  # holds standard error, in which Helm may quote a Secret
         result = workdir.run("plan", translate=held.filter_plan_line)  # holds standard output
-    result = held.release_errors(result)
+    result = held.release_errors(result)  # prints it without such quoted objects
     mask_plan(workdir, plan)  # registers the password for masking
-    held.release()
+    held.release_stdout()
 
 nyl runs drivers in a `UnitContext`, whose `sink` is the function that prints a line. Holding standard error means
 replacing that function. Any other context, such as a test double, has no `sink`, so its lines are not delayed.
 """
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 from nyl.core.masking import Masker
@@ -41,22 +41,22 @@ class HeldOutput:
 
     def __init__(self, context: ExecutionContext) -> None:
         self._context = context
-        self.data = bytearray()  # the held standard output
+        self.stdout = bytearray()
         self._held_errors: list[str] = []
-        self._filter_progress: Callable[[bytes], str | None] = lambda line: line.decode(errors="replace")
-        """Returns the text to print for a progress message. `before_state_is_masked` replaces it temporarily."""
+        self._progress_without_ids: Transcript | None = None
+        """Masks and prints the progress messages. Set only inside `before_state_is_masked`."""
         self._printer: LastLines | None = None
         """Prints lines to the original `sink`, and remembers the last ones for the command's result."""
 
     @property
     def is_complete(self) -> bool:
-        """Whether `data` has every line that was held."""
-        return len(self.data) < _MAX_HELD_BYTES
+        """Whether `stdout` has every line that was held."""
+        return len(self.stdout) < _MAX_HELD_BYTES
 
     def hold(self, line: bytes) -> str | None:
-        """Keep a line for `release`. Returns the text to print now, which is None for a `UnitContext`."""
+        """Keep a line for `release_stdout`. Returns the text to print now, which is None for a `UnitContext`."""
         if self.is_complete:
-            self.data += line + b"\n"
+            self.stdout += line + b"\n"
         return None if isinstance(self._context, UnitContext) else line.decode(errors="replace")
 
     def filter_plan_line(self, line: bytes) -> str | None:
@@ -64,10 +64,16 @@ class HeldOutput:
 
         Progress messages, such as `aws_vpc.main: Refreshing state... [id=vpc-1]`, come first and are not delayed.
         """
-        is_holding = bool(self.data)
-        if is_holding or not line.strip():  # The first blank line ends the progress messages.
+        # The first blank line ends the progress messages. Once a line is held, so are all later ones.
+        if self.stdout or not line.strip():
             return self.hold(line)
-        return self._filter_progress(line)
+        if self._progress_without_ids is None:
+            return line.decode(errors="replace")
+        message = _INSTANCE_KEY.sub(b"[...]", line)
+        if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # the ID continues on the next line
+            return self.hold(line)
+        self._progress_without_ids.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
+        return None  # `feed` has printed it
 
     @contextmanager
     def before_state_is_masked(self) -> Iterator[None]:
@@ -77,18 +83,10 @@ class HeldOutput:
         """
         context = self._context
         assert isinstance(context, UnitContext)
-        sink, filter_progress = context.sink, self._filter_progress
+        sink = context.sink
         self._printer = LastLines(sink)
-        progress = Transcript(self._printer, context.masker)  # masks and prints what it is fed
-
-        def print_without_ids(line: bytes) -> str | None:
-            message = _INSTANCE_KEY.sub(b"[...]", line)
-            if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # the ID continues on the next line
-                return self.hold(line)
-            progress.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
-            return None
-
-        context.sink, self._filter_progress = self._held_errors.append, print_without_ids
+        self._progress_without_ids = Transcript(self._printer, context.masker)
+        context.sink = self._held_errors.append
         try:
             yield
         except TerraformError:
@@ -97,7 +95,8 @@ class HeldOutput:
                 self._printer(_ERRORS_WITHHELD)
             raise
         finally:
-            context.sink, self._filter_progress = sink, filter_progress
+            context.sink = sink
+            self._progress_without_ids = None
 
     @contextmanager
     def from_first_error(self) -> Iterator[None]:
@@ -137,11 +136,11 @@ class HeldOutput:
         lines = printer.lines
         return replace(result, last_line="".join(lines[-1:]), last_lines=lines, last_output=printer.text)
 
-    def release(self) -> None:
-        """Print the lines in `data`, masked, and clear it."""
+    def release_stdout(self) -> None:
+        """Print the lines in `stdout`, masked, and clear it."""
         if isinstance(self._context, UnitContext):
-            _print_masked(without_release_metadata(bytes(self.data)), self._context.sink, self._context.masker)
-        self.data.clear()
+            _print_masked(without_release_metadata(bytes(self.stdout)), self._context.sink, self._context.masker)
+        self.stdout.clear()
 
     def _print_held_errors(self, sink: Sink, masker: Masker) -> None:
         errors = without_quoted_objects("".join(f"{line}\n" for line in self._held_errors))

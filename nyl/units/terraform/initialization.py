@@ -7,7 +7,12 @@ it yet. Commands then use an empty local state, the *scratch state*, in two case
   it. Before a command writes state, `ensure_workspace` restores the real backend and creates the workspace.
 * `init` tries to create the state for a plan and cannot, as with read-only credentials.
 
-In both cases `_set_backend_aside` disconnects the real backend, and `_use_scratch_state` then configures the local one.
+`init` usually runs once, but each of these steps can repeat it:
+
+1. `_init_in_either_workspace` tries the default workspace, and then `prod`.
+2. After a checksum error, `_init_with_cache_fallback` repeats step 1 with an empty plugin cache.
+3. If the state cannot be created, `_run_init` sets the backend aside, and repeats steps 1 and 2 without it.
+4. If the backend was set aside, for either reason, `_use_scratch_state` initializes the local one.
 """
 
 import os
@@ -79,8 +84,8 @@ def open_workdir(
     program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None
 ) -> Iterator[Workdir]:
     """Initialize a module. On exit, delete the generated files, because they include backend credentials."""
-    directory = context.located(unit.spec["source"]["path"], SOURCE)
-    generated = [name for name in (LOCK_FILE, _BACKEND_FILE, _SCRATCH_FILE) if not os.path.lexists(directory / name)]
+    folder = context.located(unit.spec["source"]["path"], SOURCE)
+    generated = [name for name in (LOCK_FILE, _BACKEND_FILE, _SCRATCH_FILE) if not os.path.lexists(folder / name)]
     cleanup = ExitStack()
     try:
         with file_errors():
@@ -91,7 +96,7 @@ def open_workdir(
             cleanup.close()
         for name in (_DATA_DIR, *([".terragrunt-cache"] if unit.spec.get("terragrunt") else []), *generated):
             with suppress(OSError):  # must not hide the result; the checkout is reset before its next use
-                remove(directory / name)
+                remove(folder / name)
 
 
 def prepare_and_keep(
@@ -104,14 +109,14 @@ def prepare_and_keep(
 
 def uninitialized_workdir(program: str, unit: ResolvedUnit, context: ExecutionContext) -> Workdir:
     """Return a unit's module for reading its files. Its tool has not been selected, so it cannot run commands."""
-    directory = context.located(unit.spec["source"]["path"], SOURCE)
+    folder = context.located(unit.spec["source"]["path"], SOURCE)
     binary = Binary(program, Path(program))
-    return Workdir(unit, context, binary, directory, directory / _DATA_DIR, {}, _var_files(unit, context))
+    return Workdir(unit, context, binary, folder, folder / _DATA_DIR, {}, _var_files(unit, context))
 
 
 def ensure_workspace(workdir: Workdir) -> Workdir:
     """Create the unit's workspace if it does not exist. Call it before writing state. Raises TerraformError."""
-    if not workdir.lacks_state:
+    if not workdir.needs_scratch_state:
         return workdir
     with file_errors():
         (workdir.folder / _SCRATCH_FILE).unlink()
@@ -142,14 +147,14 @@ def _initialize(
 ) -> Workdir:
     if isinstance(context, UnitContext):
         context.stops_with_sigint = True  # other signals would kill the providers
-    directory = Path(os.path.realpath(context.located(unit.spec["source"]["path"], SOURCE)))
-    if not (unit.spec.get("terragrunt") or any(module_files(directory))):
+    folder = Path(os.path.realpath(context.located(unit.spec["source"]["path"], SOURCE)))
+    if not (unit.spec.get("terragrunt") or any(module_files(folder))):
         raise TerraformError("the directory in spec.source.path contains no .tf file", FailureCategory.START)
-    data = directory / _DATA_DIR
+    data = folder / _DATA_DIR
     if os.path.lexists(data):  # committed by accident; it would select someone's backend and workspace
         remove(data)
-    unit, binary = select_binary(program, unit, context, directory)
-    workdir = Workdir(unit, context, binary, directory, data, _tool_variables(unit, context), _var_files(unit, context))
+    unit, binary = select_binary(program, unit, context, folder)
+    workdir = Workdir(unit, context, binary, folder, data, _tool_variables(unit, context), _var_files(unit, context))
     workdir = workdir.with_variables(**path_variable(binary, context.variables, workdir.temporary_path("tool-bin")))
     if unit.spec.get("terragrunt"):
         return _initialize_with_terragrunt(workdir, how, cleanup)
@@ -169,7 +174,7 @@ def _initialize_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdi
     workdir = _run_init(workdir, may_use_pg=may_use_pg, may_lack_state=how.may_lack_state)
     check_backend(workdir.backend, workdir.workspace, spec.get("backendType"))
     _warn_unpinned(workdir, locked_before_init)
-    if workdir.lacks_state:  # `_run_init` could not create the state, and has set the backend aside.
+    if workdir.needs_scratch_state:  # `_run_init` could not create the state, and has set the backend aside.
         _use_scratch_state(workdir)
     elif _is_workspace_missing(workdir):
         workdir = _set_backend_aside(workdir)
@@ -184,7 +189,7 @@ def _initialize_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: Exi
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
     if how.purpose is Purpose.VALIDATE:
         return replace(workdir, terragrunt=session)
-    # The engine clears this flag for some teardowns, because the `exclude` blocks of the deployed commit may be stale.
+    # Some teardowns do not obey `exclude` blocks, because those of the deployed commit may be stale.
     obeys_exclusions = workdir.context.obeys_exclusions if isinstance(workdir.context, UnitContext) else True
     if obeys_exclusions and how.purpose is not Purpose.INSPECT:
         session.check_not_excluded(how.purpose.value)
@@ -199,7 +204,7 @@ def _initialize_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: Exi
     workdir = _run_init(workdir, may_use_pg=backend_type == "pg", may_lack_state=may_lack_state)
     if how.on_module_ready is not None:
         how.on_module_ready(workdir)
-    if workdir.lacks_state:  # `_run_init` could not create the state, and has set the backend aside.
+    if workdir.needs_scratch_state:  # `_run_init` could not create the state, and has set the backend aside.
         _use_scratch_state(workdir)
     else:
         session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
@@ -212,7 +217,7 @@ def _run_init(workdir: Workdir, *, may_use_pg: bool, may_lack_state: bool) -> Wo
 
     With `may_use_pg`, other units wait, because the pg backend cannot create its schema concurrently.
 
-    With `may_lack_state`, a state that cannot be created is not an error, and the result has `lacks_state` set.
+    With `may_lack_state`, a state that cannot be created is not an error, and the result `needs_scratch_state`.
     """
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=may_use_pg, readonly=readonly) as variables:
@@ -301,9 +306,9 @@ def _is_workspace_missing(workdir: Workdir) -> bool:
 
 
 def _set_backend_aside(workdir: Workdir) -> Workdir:
-    """Move the backend settings that `init` saved, so that no command contacts the backend. Sets `lacks_state`."""
+    """Move the backend settings that `init` saved, so that no command contacts the backend."""
     (workdir.data / BACKEND_RECORD).replace(workdir.data / REAL_BACKEND_RECORD)
-    return replace(workdir, workspace_exists=False)
+    return replace(workdir, workspace_exists=False)  # makes `needs_scratch_state` true
 
 
 def _use_scratch_state(workdir: Workdir) -> None:

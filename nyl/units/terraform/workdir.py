@@ -76,7 +76,7 @@ class Workdir(Struct, frozen=True, dict=True):
     terragrunt: "TerragruntSession | None" = None
 
     @property
-    def lacks_state(self) -> bool:
+    def needs_scratch_state(self) -> bool:
         """Whether the workspace or its state is missing from the backend."""
         return not self.workspace_exists
 

@@ -8,7 +8,12 @@ script, `relay.py`, in place of the tool. For a plan, each of these programs sta
     relay plan                records the call, as a `_Call`
     tofu plan
 
-The record shows whether the tool ran at all, and whether a failure was the tool's or Terragrunt's.
+The record shows whether the tool ran at all, and whether a failure was the tool's or Terragrunt's. The relay can also
+give the tool another command than Terragrunt's:
+
+    To                            Terragrunt runs    The tool runs
+    tear down                     destroy            apply, with the saved destroy plan
+    retry `init` with mocks       plan               only the `init` that Terragrunt starts before a plan
 
 nyl's other commands, such as `show` and `state pull`, run the tool directly, in the directory and with the environment
 that Terragrunt gave it last. They trigger no hooks and read no dependencies.
@@ -128,7 +133,7 @@ class TerragruntSession:
         tool_command, *options = arguments
         if tool_command == "plan":
             self._has_destroy_plan = "-destroy" in options
-        # In a teardown, Terragrunt runs the hooks and checks of `destroy`, while the tool applies the saved plan.
+        # A teardown needs the hooks and checks of `destroy`.
         terragrunt_command = "destroy" if tool_command == "apply" and self._has_destroy_plan else tool_command
         previous_workspace = self._workspace  # Running the command replaces `self.variables`, which select it.
         if tool_command == "init":
@@ -159,29 +164,30 @@ class TerragruntSession:
         failed_before_tool = call is None and result.exit_code == 1
         if failed_before_tool and self._dependency_outputs():
             # Terragrunt has read a dependency, which may lack an output. Its `mock_outputs` are often allowed only for
-            # `plan`, so request that. Terragrunt runs `init` first, and `tool_command=None` skips the plan itself.
+            # `plan`, so request that, but do not let the tool run it.
             return self._run_recorded(run_process, self._invocation(["plan"], variables, tool_command=None))
         return result, call
 
     def _run_apply(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
         # Pass the plan's inputs again. Terragrunt keeps them, so one such as `timestamp()` still matches the plan.
         planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
-        comparison = {  # how the relay compares the apply with its plan
-            "is_teardown": self._has_destroy_plan,
-            "shared": shared_variables(self.config),  # may differ, such as a token that is new for each command
-            "options": STOPPING,  # the options that the apply must not add, such as -target
-        }
+        may_differ = shared_variables(self.config)  # from the plan's, such as a token that is new for each command
+        forbidden_options = STOPPING  # such as -target
+        comparison = {"is_teardown": self._has_destroy_plan, "shared": may_differ, "options": forbidden_options}
         invocation = self._invocation(arguments, {**variables, **planned_inputs}, "apply", saved_plan=comparison)
         return self._run_recorded(run_process, invocation)
 
     def _tool_result(self, command: str, options: Sequence[str], result: ToolResult, call: _Call | None) -> ToolResult:
-        """Put the tool's exit code into Terragrunt's `result`. After a plan, also set `var_options`."""
-        status = 0 if call is None else call["status"]  # Without a call, the failure can only be Terragrunt's.
+        """Put the tool's exit code into Terragrunt's `result`. Set `_terragrunt_failed`, and a plan's `var_options`."""
+        if call is None:  # Terragrunt failed before it called the tool.
+            self._terragrunt_failed = True
+            return replace(result, exit_code=1)
+        status = call["status"]
         if status is None or status < 0:  # the tool did not finish, or a signal killed it
             return replace(result, exit_code=None, signal=-status if status else None)
         tool_succeeded = status == 0 or (command, status) == ("plan", 2)  # 2 means that the plan has changes
         self._terragrunt_failed = tool_succeeded and result.exit_code not in (0, status)
-        if call is not None and command == "plan":
+        if command == "plan":
             added = [word for word in call["arguments"] if word not in options]
             _check_plan_mode(added)
             self.var_options = _variable_options(added)
@@ -190,7 +196,7 @@ class TerragruntSession:
     def check_not_excluded(self, command: str) -> None:
         """Raise TerraformError if an `exclude` block skips `command`, which is `apply` or `destroy`.
 
-        `terragrunt run --all` obeys such a block, but nyl's run of a single unit would ignore it.
+        `terragrunt run --all` obeys such a block, but nyl's run of a single unit obeys only one with `no_run`.
         """
         if not (self.config.blocks("exclude") or self.config.unread):  # a file that nyl cannot read may have a block
             return
@@ -216,6 +222,16 @@ class TerragruntSession:
     def native(self, arguments: Sequence[str], variables: Mapping[str, str]) -> NativeCommand:
         """Build a Terragrunt command for `nyl exec`."""
         return self._invocation(arguments, variables, arguments[0])
+
+    def tidy(self, result: ToolResult) -> ToolResult:
+        """Return a result whose last lines have paths from the repository root, and each error only once."""
+        lines = [line.replace(f"{self._root}/", "") for line in result.last_lines]
+        end = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
+        # Drop Terragrunt's summary if it repeats the tool's error: it quotes the command line, which can contain the
+        # backend's password. Keep it after a hook's plain error, because only the summary identifies the hook.
+        error_starts = "Error: " if self._terragrunt_failed else ERROR_STARTS  # The latter include "Failed to ".
+        is_repeated = any(line.startswith(error_starts) for line in lines[:end])
+        return replace(result, last_lines=tuple(lines[:end] if is_repeated else lines))
 
     def failure(self, command: str, result: ToolResult) -> TerraformError | None:
         """Return the error of the last command if Terragrunt or a hook caused it, and not the tool."""
@@ -273,9 +289,9 @@ class TerragruntSession:
         paths = {"tool": str(self._binary.path), "records": str(self._relay_directory), "root": str(self._root)}
         # The relay recognizes nyl's call by its first word. `init` needs its first option too, because Terragrunt may
         # also run a plain `init` for a dependency.
-        expected = arguments[: 2 if tool_command == "init" else 1]
+        first_words = arguments[: 2 if tool_command == "init" else 1]
         relay_variables = {
-            relay.SETTINGS: json.dumps({**paths, **relay_settings, "expected": expected, "command": tool_command}),
+            relay.SETTINGS: json.dumps({**paths, **relay_settings, "expected": first_words, "command": tool_command}),
             # `bin` has the Python interpreter that runs the relay.
             "PATH": f"{environment.get('PATH', os.defpath)}{os.pathsep}{self._relay_directory / 'bin'}",
             "TG_LOG_LEVEL": environment.get("TG_LOG_LEVEL", "error"),
@@ -306,16 +322,6 @@ class TerragruntSession:
                 outputs = json.JSONDecoder().raw_decode(text[text.index(b"{") :].decode())[0]
                 found[os.path.relpath(os.fsdecode(directory), self._root)] = outputs
         return found
-
-    def tidy(self, result: ToolResult) -> ToolResult:
-        """Return a result whose last lines have paths from the repository root, and each error only once."""
-        lines = [line.replace(f"{self._root}/", "") for line in result.last_lines]
-        end = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
-        # Drop Terragrunt's summary if it repeats the tool's error: it quotes the command line, which can contain the
-        # backend's password. Keep it after a hook's plain error, because only the summary identifies the hook.
-        error_starts = "Error: " if self._terragrunt_failed else ERROR_STARTS
-        is_repeated = any(line.startswith(error_starts) for line in lines[:end])
-        return replace(result, last_lines=tuple(lines[:end] if is_repeated else lines))
 
 
 def _check_plan_mode(added: Sequence[str]) -> None:
