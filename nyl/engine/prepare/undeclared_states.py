@@ -47,7 +47,7 @@ def _undeclared_in_clone(states: States) -> dict[str, StateLocation]:
     found: dict[str, StateLocation] = {}
     for name, location in _without_declared(default_locations_in(tips), declared).items():
         documents = states.open_remote_at(name, location).access.documents  # Opening does not contact the remote.
-        if documents.is_live(tips[location.desired_ref]):  # The state was neither deleted nor moved.
+        if documents.has_state(tips[location.desired_ref]):  # The state was neither deleted nor moved.
             found[name] = location
     return found
 

@@ -100,6 +100,7 @@ class ClusterRoute(Struct, frozen=True):
         without_contexts = ClusterRoute(replace(self.cluster, context=None), replace(self.argocd_cluster, context=None))
         if not self.shares_cluster(other) or without_contexts.shares_cluster(other):
             return None
+        # If the receiving Clusters share no context, the match came from assuming that both Argo CDs are one.
         return SharedContext.of(self._receiving_cluster, other._receiving_cluster) or self.argocd_assumption(other)
 
     @property
@@ -150,7 +151,6 @@ def _comparable_server(destination: Destination) -> str | None:
 
 
 def _registered_name(destination: Destination) -> str | None:
-    """Return the cluster's name in Argo CD, if it is known."""
     is_local_host = destination.server is not None and _comparable_server(destination) is None
     return _IN_CLUSTER if is_local_host else destination.name
 

@@ -57,11 +57,7 @@ class Printed(Struct, frozen=True):
     text: str
     origin: TextOrigin
     parts: tuple[Any, ...]
-
-    @property
-    def suspects(self) -> tuple[Any, ...]:
-        """The `parts` of `text` that may be mistakes, such as `(None,)` if `{{ 'v' ~ x }}` has printed `vNone`."""
-        return self.parts
+    """The values in `text` that may be mistakes, such as `(None,)` if `{{ 'v' ~ x }}` has printed `vNone`."""
 
 
 class Printer:
@@ -96,13 +92,13 @@ class Printer:
         if type(value) in (int, float):  # a number has no character that needs escaping
             return text
         if isinstance(value, YamlText):  # the result of `to_yaml` or `native`, which may still need indenting
-            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, ()))
+            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=()))
         if not isinstance(value, str):  # None, a boolean or a collection, which is suspect inside a string
-            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, (value,)))
+            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=(value,)))
 
         origin = _string_origin(text, TextOrigin(expression_origin), literals)
         suspects = () if origin is TextOrigin.DATA else self._suspects.found_in(text)
-        printed = Printed(value, text, origin, suspects)
+        printed = Printed(value, text, origin, parts=suspects)
         if origin is TextOrigin.ESCAPED:
             return self._print_escaped(printed, literals)
         return self._print_unescaped(printed)
@@ -111,7 +107,7 @@ class Printer:
         """Print a string such as "web" as it is. "build #42" gets a placeholder, and so does a variable's "true"."""
         needs_escaping = bool(printed.text) and not _SAFE.fullmatch(printed.text)
         is_data = printed.origin is TextOrigin.DATA
-        if needs_escaping or printed.suspects or (is_data and changes_type(printed.text, self._rules)):
+        if needs_escaping or printed.parts or (is_data and changes_type(printed.text, self._rules)):
             return self._placeholder(printed)
         return printed.text
 
@@ -120,7 +116,7 @@ class Printer:
         text = printed.text
         # Inside quotes, YAML alters a newline or a backslash. The later pass can warn of that only for a placeholder.
         template_writes_backslash = any("\\" in str(literal) for literal in literals)
-        needs_check = printed.suspects or template_writes_backslash or "\n" in text or PLACEHOLDER in text
+        needs_check = printed.parts or template_writes_backslash or "\n" in text or PLACEHOLDER in text
         if not needs_check:
             return text
         # The indentation stays in the draft, where it determines which scalar the placeholder belongs to.
@@ -164,7 +160,6 @@ def _string_origin(text: str, expression_origin: TextOrigin, literals: tuple[Any
 
 
 def _instrument_output(tree: nodes.Template) -> None:
-    """Apply `_print` or `_capture` to each `{{ ... }}`, passing the expression's origin and its literals."""
     origins = _assigned_origins(tree)
     # Captured text can pass through filters, such as `b64encode`, so it cannot contain placeholders.
     captured = {id(output) for block in tree.find_all(_CAPTURING) for output in block.find_all(nodes.Output)}
@@ -198,7 +193,6 @@ def _check_native_operands(tree: nodes.Template) -> None:
 
 
 def _assigned_origins(tree: nodes.Template) -> dict[str, TextOrigin]:
-    """Return the origin of each macro and of each variable that the template sets."""
     names = {macro.name: TextOrigin.ESCAPED for macro in tree.find_all(nodes.Macro)}
     for node in tree.find_all(nodes.Stmt):
         if isinstance(node, nodes.Assign | nodes.AssignBlock) and isinstance(node.target, nodes.Name | nodes.NSRef):
@@ -237,7 +231,6 @@ def _operands(node: nodes.Node) -> Iterator[nodes.Node]:
 
 
 def _called_name(node: nodes.Node) -> str:
-    """Return the name of the filter, method or function that a node calls, or ''."""
     if isinstance(node, nodes.Call):
         return str(getattr(node.node, "attr", None) or getattr(node.node, "name", ""))
     return node.name if isinstance(node, nodes.Filter) else ""

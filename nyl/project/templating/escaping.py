@@ -11,7 +11,7 @@
 | Quoted | `a: 'v{{ x }}'` | None | The error "null is inserted into a string" |
 | Block | The same in a block after `|` or `>` | Several lines | The lines, indented like the block |
 
-Each placeholder has a `Printed` with the value, its text and one of three origins:
+Each placeholder has a `Printed` with the value, its text, the `parts` that may be mistakes, and an origin:
 
     DATA        `{{ x }}`                 escaped, or a warning, because YAML syntax in it is probably accidental
     COMPUTED    `{{ x | join(', ') }}`    escaped only if YAML would alter it, because YAML syntax may be intended
@@ -55,10 +55,8 @@ class Insertion:
         self.text = self._insert() if PLACEHOLDER in draft else draft
 
     def draft_line(self, line: int) -> int:
-        """Convert a line of the final text to a line of the draft.
-
-        If the scalar in line 3 grew by 2 lines, lines 3 to 5 become 3, and 6 becomes 4. The loop undoes each in turn.
-        """
+        """Convert a line of the final text to a line of the draft."""
+        # If the scalar in line 3 grew by 2 lines, lines 3 to 5 become 3, and 6 becomes 4. Undo each growth in turn.
         for start, added in self._added_lines:
             if line > start:
                 line = max(start, line - added)
@@ -95,7 +93,6 @@ class Insertion:
         return self._block(span, source, values) if span.kind == "block" else self._quoted(source, values)
 
     def _native(self, span: Span, source: str, printed: Printed) -> str:
-        """Replace the whole scalar, including its quotes, with the result of `| native`."""
         content = source if span.kind in ("plain", "block") else source[1:-1]
         if not PLACEHOLDER_PATTERN.fullmatch(content):
             fix = "remove the text around the expression, or remove `| native` to insert the value as text"
@@ -202,7 +199,7 @@ class Insertion:
         check = partial(suspect_problem, raw_hint=self._raw_hint, fills_quotes=fills_quotes, may_be_yaml=may_be_yaml)
         for line, content in enumerate(source.split("\n"), self._line):
             for number in PLACEHOLDER_PATTERN.findall(content):
-                problems = (check(suspect, line) for suspect in self._printed[int(number)].suspects)
+                problems = (check(suspect, line) for suspect in self._printed[int(number)].parts)
                 self.problems += filter(None, problems)
 
     def _fill(self, source: str) -> str:

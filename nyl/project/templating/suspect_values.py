@@ -67,14 +67,13 @@ def suspect_problem(
         return ValueProblem(line, "null is inserted into a string", fix, is_error=True)
     if not _PYTHON_NOTATION.search(str(value)):
         return None
+    is_error = not (may_be_yaml and prints_as_yaml(value))
+    if isinstance(value, dict) and not REFERENCE_KEYS.isdisjoint(value):  # such as `{fromUnit: ...}`
+        return ValueProblem(line, "a reference is inserted into a string", _REFERENCE_FIX, is_error=is_error)
     reason = f"a {'mapping' if isinstance(value, dict) else 'list'} is inserted into a string"
-    is_valid = may_be_yaml and prints_as_yaml(value)
-    fix = f"{native_fix or 'use `| tojson` or `| join`'}; {raw_hint}"
-    if isinstance(value, dict) and not REFERENCE_KEYS.isdisjoint(value):
-        reason, fix = "a reference is inserted into a string", _REFERENCE_FIX
-    elif isinstance(value, dict) and (variable := _VARIABLES_BY_KIND.get(str(value.get("kind")))):
-        fix = f"use `{variable}.metadata.name` for its name; {raw_hint}"
-    return ValueProblem(line, reason, fix, is_error=not is_valid)
+    if isinstance(value, dict) and (variable := _VARIABLES_BY_KIND.get(str(value.get("kind")))):
+        return ValueProblem(line, reason, f"use `{variable}.metadata.name` for its name; {raw_hint}", is_error=is_error)
+    return ValueProblem(line, reason, f"{native_fix or 'use `| tojson` or `| join`'}; {raw_hint}", is_error=is_error)
 
 
 def prints_as_yaml(value: Any) -> bool:

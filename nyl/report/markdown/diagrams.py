@@ -31,7 +31,7 @@ class _Diagram(NamedTuple):
 
 
 def diagram_blocks(group: Sequence[Outcome]) -> Iterator[Block]:
-    """Yield a collapsed diagram for each environment in `group`. Those that look the same share one."""
+    """Yield a collapsed diagram for each environment that the comment describes together. Equal ones share one."""
     environments: dict[_Diagram, list[str]] = {}
     for outcome in group:
         if diagram := _diagram(outcome):

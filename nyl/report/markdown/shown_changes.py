@@ -3,7 +3,7 @@
 The *shown record* is the first of two hidden lines at the end of the comment:
 
     <!-- nyl:shown v1 BASE64 -->    the shown record
-    <!-- nyl:plan v1 BASE64 -->     the *plan summary*, which only informs reviewers
+    <!-- nyl:plan v1 BASE64 -->     the *plan summary* (`read_record`, `with_record`), which only informs reviewers
 
 1. `shown_line` writes it from the parts of the plan that fit into the comment.
 2. `with_first_shown` adds the time at which each change first appeared.
@@ -26,8 +26,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, PendingDestructions, Report, UnitReport
 from nyl.engine.rules.comment_approvals import Change, PlanComment, changes_in
 from nyl.engine.rules.reviewed_plan import ShownUnit
-from nyl.report.markdown.plan_record import read_record as read_plan_summary
-from nyl.report.markdown.plan_record import with_record as with_plan_summary
+from nyl.report.markdown.plan_record import read_record, with_record
 from nyl.report.markdown.records import decode_record, encode_record, last_line
 from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
 
@@ -173,9 +172,9 @@ def with_first_shown(comment: str, now: int, limit: int, *, previous_comment: st
         environments[name] = replace(shown, since=tuple(earlier_times.get(change, now) for change in shown.changes()))
     dated = _SHOWN_LINE.sub(_record_line(replace(record, environments=environments)), comment)
     # If the times make the comment too long, shrink the plan summary, because it approves nothing.
-    if len(dated.encode()) > limit and (plan_summary := read_plan_summary(dated)):
+    if len(dated.encode()) > limit and (plan_summary := read_record(dated)):
         without_summary = dated.rstrip().removesuffix(last_line(dated))
-        dated = with_plan_summary(without_summary, plan_summary, limit)
+        dated = with_record(without_summary, plan_summary, limit)
     # If the times do not fit, each change counts as first shown at the comment's last edit, which never approves more.
     return dated if len(dated.encode()) <= limit else comment
 
@@ -190,7 +189,6 @@ def _record_line(record: ShownRecord) -> str:
 
 
 def _shown_environment(environment: EnvironmentReport, shown_by_unit: Mapping[str, ShownUnit]) -> ShownEnvironment:
-    """Separate the pull request's own changes from the pending ones."""
     plans = [plan for plan in environment.units if plan.unit in shown_by_unit]
     fully_pending_units = tuple(plan.unit for plan in plans if plan.on_base)  # The base has the same changes.
     with_own_changes = [plan for plan in plans if not (plan.on_base or plan.is_uncompared)]
@@ -216,7 +214,6 @@ def _shown_environment(environment: EnvironmentReport, shown_by_unit: Mapping[st
 
 
 def _shown_by_environment(displayed: Iterable[Displayed]) -> dict[str, dict[str, ShownUnit]]:
-    """Combine the destructive changes that several blocks show, by environment and unit."""
     merged: dict[str, dict[str, ShownUnit]] = {}
     for environment, unit, shown in displayed:
         if shown == ShownUnit():

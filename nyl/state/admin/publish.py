@@ -144,20 +144,13 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
         *map(refs.evidence, local.of_runs(RunRefKind.EVIDENCE)),
     }
     updates = [RefUpdate(ref, commit, None) for ref, commit in local.commits.items() if ref in refs_to_publish]
-    return [*updates, *_unfinished_evidence_updates(work)]
-
-
-def _unfinished_evidence_updates(work: LocalWork) -> list[RefUpdate]:
-    """Return the updates for the evidence refs that a local run did not live to create.
-
-    Suppose that run A imported run B and pushed its transition commit, which marks its lease LANDED. A then died before
-    it renamed B's run ref to an evidence ref. The remote receives that ref under the new name.
-    """
-    if not (work.lease and work.lease.state is LeaseState.LANDED):
-        return []
-    runs_to_keep = work.lease.retired  # B
-    run_tips = work.tips.of_runs(RunRefKind.RUNS)
-    return [RefUpdate(work.tips.refs.evidence(run), run_tips[run], None) for run in runs_to_keep if run in run_tips]
+    # Suppose that run A imported run B and pushed its transition commit, which marks its lease LANDED. A then died
+    # before it renamed B's run ref to an evidence ref. Publish that ref under the new name.
+    if work.lease and work.lease.state is LeaseState.LANDED:
+        runs_to_keep = work.lease.retired  # B
+        run_tips = local.of_runs(RunRefKind.RUNS)
+        updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in runs_to_keep if run in run_tips]
+    return updates
 
 
 def _delete_local_refs(access: StateAccess, published: RefTips) -> None:

@@ -49,7 +49,7 @@ class ResetRequest(Struct, frozen=True):
 
 
 class Dropped(Struct, frozen=True):
-    """The dropped commits and runs, and the units they changed. The ref `kept` preserves them."""
+    """The dropped commits and runs, and the units they changed. `kept` names the backup ref that preserves them."""
 
     kept: str | None = None
     commits: tuple[str, ...] = ()
@@ -60,7 +60,7 @@ class Dropped(Struct, frozen=True):
 def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Dropped:
     """Move local work to a backup ref in one transaction, without contacting the remote.
 
-    Both arguments use the same clone: `access` as a normal command does, and `local` as a --local command does.
+    Both arguments use the same clone. `access` remembers the remote's commits, and `local` those that --local has seen.
 
     Raises the errors of `check_no_active_local_run`, NYL-PUSH-REFUSED if a state ref is checked out, and
     NYL-STATE-IN-USE if another environment's work would be dropped too.

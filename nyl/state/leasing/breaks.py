@@ -143,7 +143,8 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     """
     # 1. Take the lease. That fails if a live run has it, and otherwise finds the dead runs.
     grant = take(access, request, wait)
-    taken, runs_to_import = grant.position, grant.runs
+    taken = grant.position  # this command's new lease, and its commit
+    runs_to_import = grant.runs
     now = access.clock.now()
     committer = Committer(request.identity, now)
     unrecorded_breaks = taken.lease.taken_over
@@ -184,7 +185,7 @@ def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
 
 def _record_from_lease(grant: Grant, now: Instant) -> RunRecord:
     """Build a finished record for a previous holder that left no run ref to import, so that it can store the breaks."""
-    previous_lease = grant.replaced or grant.position.lease
+    previous_lease = grant.replaced or grant.position.lease  # `replaced` is the lease that `take` found, if any
     own_record = grant.position.run  # this command's record supplies the remaining fields
     return replace(
         own_record,

@@ -84,7 +84,6 @@ class LeaseRelease:
         return Released()
 
     def _release(self, *, keep_run_ref: bool, keep_signals: bool, handover: Handover | None = None) -> bool:
-        """Release the lease. Return False if late holds prevented it."""
         if keep_run_ref:
             final_position = self._own_refs.write_finished_run()
             new_run_commit = final_position.run_tip  # the commit that was just written

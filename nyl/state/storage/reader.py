@@ -99,8 +99,6 @@ class DocumentReader:
         self._read_from_run_refs: dict[int, object] = {}
         """The documents from dead runs' refs, by `id()`. An import writes these same objects, already decoded."""
 
-    # Reading and caching a whole state
-
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
         """Read all state documents. `record` is None unless both commits have state.yaml."""
         tree_ids = self.object_id(desired_commit, self._paths.path), self.object_id(observed_commit, self._paths.path)
@@ -149,11 +147,7 @@ class DocumentReader:
             self._read_and_cache(tree_ids, files, cached)
 
     def _with_written(
-        self,
-        kind: Codec[_T],
-        changed: Mapping[str, _T | None],
-        files: Mapping[str, StoredFile],
-        before: Section[_T],
+        self, kind: Codec[_T], changed: Mapping[str, _T | None], files: Mapping[str, StoredFile], before: Section[_T]
     ) -> Section[_T]:
         """Add newly written documents to a section, so that this run sees them as other readers will."""
         written = {key: document for key, document in changed.items() if document is not None}
@@ -173,7 +167,6 @@ class DocumentReader:
         return self._last_state
 
     def _read_and_cache(self, tree_ids: TreeIds, files: Files, cached: CachedState) -> CachedState:
-        """Read and cache a state, parsing only the blobs that are not in `cached`."""
         self._last_state = CachedState(
             tree_ids,
             self._read_section(codec.STATE_RECORD, files[FileRole.STATE], cached.states),
@@ -200,8 +193,6 @@ class DocumentReader:
         observed = (observed_commit, listings[observed_commit])
         return state_files(self._paths, desired, observed)
 
-    # Reading single documents
-
     def state_record(self, commit: str) -> StateRecord | None:
         """Read a commit's state.yaml, if it has one."""
         blob = self.object_id(commit, self._paths.state)
@@ -224,7 +215,6 @@ class DocumentReader:
         return documents
 
     def _parse_with_cache(self, files: Iterable[StoredFile]) -> dict[str, dict[str, Any]]:
-        """Return the parsed YAML by blob id, parsing only uncached blobs."""
         origins = {file.blob: file.origin for file in files}
         cached = self._parsed_yaml_cache.get_many(origins)
         parsed = self._read_and_parse({blob: origin for blob, origin in origins.items() if blob not in cached})
@@ -251,15 +241,12 @@ class DocumentReader:
         return document
 
     def _check_unit_and_environment(self, value: Mapping[str, Any], name: str, origin: Origin) -> None:
-        """Reject a document that names another environment than the reader's, or another unit than its file does."""
         unit = value.get("unit")
         if isinstance(unit, dict):
             check_environment(origin, unit.get("environment"), self._environment)
             check_unit(origin, unit.get("name"), name)
         elif "environment" in value:
             check_environment(origin, value["environment"], self._environment)
-
-    # Reading artifacts
 
     def artifact(
         self, observed_commit: str, unit: str, name: str, expected: str, paths: StatePaths | None = None
@@ -297,9 +284,7 @@ class DocumentReader:
         self._secret_collector.collect_artifact(expected, value)
         return value
 
-    # Looking into commits
-
-    def is_live(self, commit: str) -> bool:
+    def has_state(self, commit: str) -> bool:
         """Check whether a commit contains the environment's state, and that state has not moved elsewhere.
 
         A state.yaml that cannot be read counts as such a state.

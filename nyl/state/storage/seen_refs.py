@@ -6,7 +6,8 @@ fetched or pushed. It stores each in a private *marker* ref, which also keeps it
 
     refs/nyl-seen/ENVIRONMENT/REMOTE_HASH/REF_HASH
 
-Call `check` after a fetch, and `remember` after a push. If a branch lacks its remembered tip, `check` raises an error:
+Call `check` after a fetch, and `remember` after a push. If a branch lacks its remembered tip, `check` raises
+NYL-STATE-DIVERGED in one of four forms:
 
     The branch                                    Error               Its fix
     is gone                                       branches_deleted    restores the branch
@@ -96,7 +97,7 @@ class SeenRefs:
         """Check whether `ancestor` is in the history of `commit`, deepening a shallow clone if needed."""
         if commit == ancestor:
             return True
-        start_of_search = dict.fromkeys(self._refs.state, commit)  # By default, it would fetch each ref's tip.
+        start_of_search = dict.fromkeys(self._refs.state, commit)  # Search only from `commit`, and not from the tips.
         return bool(is_reachable(self._repository, self._remote, ancestor, self._refs.state, tips=start_of_search))
 
     def remember(self, commits: Mapping[str, str]) -> None:
@@ -161,7 +162,6 @@ class SeenRefs:
         return int(root_time) >= int(repository.checked("log", "-1", "--format=%ct", old))
 
     def _runs_since(self, old: str, new: str) -> set[str]:
-        """Return the runs that have a commit in the history of `new`, but not in that of `old`."""
         runs = self._runs_in(new, f"^{old}")
         if not self._repository.is_shallow:
             return runs
@@ -211,7 +211,7 @@ class SeenRefs:
         return tuple(ref for ref in unmarked if ref not in known)
 
     def newest_known_tips(self) -> dict[str, str]:
-        """Return the newest tips that this clone knows of without a fetch. None is older than a remembered tip."""
+        """Return the newest tips that this clone knows of without a fetch: the remembered ones, or newer ones."""
         tips = self.remembered_tips()
         for candidate in (*self._tips_of_other_environments(), self._tracking_tips()):
             if candidate != tips and self._descends_from(candidate, tips):

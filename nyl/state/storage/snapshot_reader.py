@@ -45,7 +45,7 @@ def read_snapshot(access: StateAccess, fetched: RefTips) -> StateSnapshot:
     lease = access.lease(fetched)
     runs = access.coordination.runs(fetched, known={})
     live_runs = runs.keys() - dead_runs(lease, runs, access.clock.now())
-    # During a run, `nyl hold` pushes to a ref for that run (SIGNALS). The run may die before it records the hold.
+    # Collect the holds that `nyl hold` sent to runs that died before recording them. A live run records its own.
     holds = access.coordination.unrecorded_holds(fetched.of_runs(RunRefKind.SIGNALS), lease, live_runs)
     snapshot = replace(state, lease=lease, lease_commit=fetched.lease, runs=runs, dead_holds=merge_holds(holds))
     access.on_snapshot(snapshot)
@@ -140,7 +140,7 @@ def check_not_deleted(access: StateAccess, fetched: RefTips) -> None:
     """Raise NYL-STATE-DIVERGED if a state ref is absent, although this clone or the other ref has the state."""
     deleted = access.seen.lost_tips(fetched.commits)
     is_ref_absent = len(fetched.state) < len(access.refs.state)
-    has_half_of_state = is_ref_absent and any(map(access.documents.is_live, fetched.state))  # on the other ref
+    has_half_of_state = is_ref_absent and any(map(access.documents.has_state, fetched.state))  # on the other ref
     if deleted or has_half_of_state:
         raise branches_deleted(access.refs, access.remote, fetched.commits, deleted)
 
@@ -164,7 +164,6 @@ def _never_had_state(access: StateAccess, fetched: RefTips, own_run: str | None)
 
 
 def _check_state_file(access: StateAccess, desired: str, observed: str) -> None:
-    """Raise NYL-STATE-CORRUPT if only one of the state refs has state.yaml."""
     without_file = [
         commit for commit in (desired, observed) if access.documents.object_id(commit, access.paths.state) is None
     ]

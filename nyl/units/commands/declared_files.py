@@ -39,7 +39,8 @@ def check_declared_files(spec: Mapping[str, Any], source: DeclaredSource, _proje
     if not is_partial(spec):  # The whole commit is checked out.
         return DiscoveredInputs(warnings=tuple(warnings))
     extra_files = _files_to_check_out(spec, source, working_dir) - source.files
-    return replace(checkout_only(extra_files, source.tree), warnings=tuple(warnings))
+    inputs = checkout_only(extra_files, source.tree)  # These files stay out of the execution key.
+    return replace(inputs, warnings=tuple(warnings))
 
 
 def _command_warnings(spec: Mapping[str, Any], source: DeclaredSource, working_dir: str) -> Iterator[Diagnostic]:
@@ -61,13 +62,13 @@ def _command_warnings(spec: Mapping[str, Any], source: DeclaredSource, working_d
 
 def _words_that_may_be_directories(spec: Mapping[str, Any]) -> frozenset[str]:
     reads_no_files = "files" in spec and not spec["files"]
-    if reads_no_files or "fingerprint" in spec:  # A fingerprint may cover a directory.
+    # `spec.fingerprint` is a command whose output may already track the directory.
+    if reads_no_files or "fingerprint" in spec:
         return frozenset()
     return command_paths(arguments(spec["command"]), directory="")
 
 
 def _unlisted_directories(words: Iterable[str], source: DeclaredSource, working_dir: str) -> set[str]:
-    """Return the directories among a command's words from which `spec.files` selects no file."""
     named = {named_directory(source.tree, word, working_dir) for word in words}
     return {path for path in named if path is not None and not _selects_from(source, path)}
 
@@ -106,7 +107,6 @@ def _working_directory(declared: str, source: DeclaredSource) -> str:
 
 
 def _symlink_warnings(source: DeclaredSource, declared: frozenset[str]) -> Iterator[Diagnostic]:
-    """Warn about declared symlinks whose targets are not declared. Raises NYL-SOURCE-INPUT."""
     tree = source.tree
     links = tree.entries.links
     for link in sorted(path for path in declared if path in links and links[path].is_symlink):

@@ -99,7 +99,7 @@ def verify_rollout(
         return Verified(drifted=False, health="degraded", attestations={HEALTHY: "fail"})
     # Revoking a pass restarts the soak time. PROGRESSING keeps it, because Pods restart and scale in normal operation.
     not_progressing = {finding.application for finding in rollout.findings if finding.state is not State.PROGRESSING}
-    revoking_applications = not_progressing - watch.stale_statuses.possibly_idle
+    revoking_applications = not_progressing - watch.stale_statuses.unverifiable
     health = "unknown" if rollout.state is State.UNKNOWN else "pending"
     return Verified(drifted=False, health=health, revoked=(HEALTHY,) if revoking_applications else ())
 

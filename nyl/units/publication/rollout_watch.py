@@ -140,7 +140,6 @@ class RolloutWatch:
         return inspected
 
     def _poll(self, until: float) -> Iterator[tuple[Rollout, ClusterSnapshot]]:
-        """Yield each successful look at the cluster, until the time is over or the run is cancelled."""
         preview = self._application_set
         consecutive_errors: list[Exception] = []
         for number, _ in enumerate(polls(self._kubectl.context, until)):
@@ -236,7 +235,6 @@ class RolloutWatch:
         return bool(names) and self._kubectl.refresh(names)
 
     def _has_published_directory(self, revision: str, directory: str) -> bool:
-        """Return whether a directory is the same at `revision` as in the published commit."""
         if revision not in self._is_fetched:
             refs = self._published.place.refs
             self._is_fetched[revision] = fetch_commit(refs.repository, refs, revision)
@@ -248,6 +246,5 @@ class RolloutWatch:
 
 
 def _is_refreshing(rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
-    """Return whether Argo CD has yet to refresh one of the Applications in the worst state."""
     names = (finding.application for finding in rollout.findings if finding.state is rollout.state)
     return any(REFRESH in live[name].metadata.annotations for name in names if name in live)

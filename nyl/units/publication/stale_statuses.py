@@ -27,19 +27,19 @@ class StaleStatuses:
         self._first_status_time: dict[str, datetime | None] = {}
         self._max_age = _MAX_STATUS_AGE
         self.refresh_requested: set[str] = set()
-        self.possibly_idle: set[str] = set()
+        self.unverifiable: set[str] = set()
         """The stale Applications for which nyl could neither request a refresh nor read Argo CD's interval."""
 
     def find_and_refresh(self, live: Mapping[str, LiveApplication]) -> set[str]:
         """Return the stale Applications, after requesting one refresh of each."""
         stale = {name for name, application in live.items() if self._is_stale(name, application)}
-        newly_stale = stale - self.refresh_requested - self.possibly_idle
+        newly_stale = stale - self.refresh_requested - self.unverifiable
         if not newly_stale or self._kubectl.refresh(newly_stale):
             self.refresh_requested |= newly_stale
             return stale
         interval = self._kubectl.refresh_interval(self._target.argocd.namespace)
         if interval is None:
-            self.possibly_idle |= newly_stale
+            self.unverifiable |= newly_stale
             return stale
         # Judge the statuses again. If refreshes are disabled, the interval is `timedelta.max`, which would overflow.
         self._max_age = max(_MAX_STATUS_AGE, min(interval, timedelta.max / 4) * _MAX_STATUS_AGE_IN_INTERVALS)

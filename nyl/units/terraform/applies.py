@@ -145,7 +145,7 @@ def _predicted_lineage_and_serial(plan: SavedPlan, messages: ApplyMessages, seco
         if prior.is_refreshed or not prior.serial:  # `is_refreshed`: the refresh found changes
             return None
         return {"lineage": prior.lineage, "serial": prior.serial}
-    if messages.all_outputs is None:  # only the state shows whether a sensitive output changed
+    if messages.all_outputs is None:  # The tool omitted a sensitive value, so only the state shows whether it changed.
         return None
     # New sensitive values can be masked only by reading them from the state.
     may_need_masks = plan.printed is None or may_generate_sensitive_values(plan.printed)

@@ -7,7 +7,9 @@
 3. A version file, such as `.terraform-version`.
 
 `find_binary` then searches PATH and the version managers' directories. Without a version, the unit runs the one that a
-shell would run. Three kinds of executable can have the tool's name:
+shell would run.
+
+A script or a shim with the tool's name can select a version by directory. Only the tool itself is *direct*:
 
     Executable                          is_script    Binary.is_direct
     Terraform's own release             no           yes
@@ -196,30 +198,29 @@ def _nearest_version_file(program: str, context: ExecutionContext, folder: Path)
 def _binary_with_spec_version(
     program: str, on_path: Sequence[Path], unit: ResolvedUnit, context: ExecutionContext, folder: Path | None
 ) -> Binary:
-    """Return the first executable that reports `spec.version`. Raises TerraformError."""
     wanted = unit.spec["version"]
     # The tool receives only `context.variables`, but locating it may need others, such as TENV_ROOT.
     runner_variables = context.runner_variables if isinstance(context, UnitContext) else {}
     variables = {**runner_variables, **context.variables}
-    found: dict[Path, str] = {}  # describes each other executable for the error message
+    rejected: dict[Path, str] = {}  # describes each executable for the error message
     for path in chain(on_path, installed_versions(program, wanted, variables)):
         real_path = _with_resolved_directory(path)
-        if real_path in found:
+        if real_path in rejected:
             continue
         try:
             version = query_version(Binary(program, path), unit, context, folder)
         except TerraformError as error:  # a shim fails if no version is selected, although the wanted one may exist
             if not error.is_unusable_tool:
                 raise
-            found[real_path] = f"an unusable executable ({error})"
+            rejected[real_path] = f"an unusable executable ({error})"
             continue
         if version == wanted:
             return Binary(program, path, version)
-        found[real_path] = f"{path} ({version})"
+        rejected[real_path] = f"{path} ({version})"
     for path in installed_versions(program, _ANY_VERSION, variables):
-        found.setdefault(_with_resolved_directory(path), str(path))
+        rejected.setdefault(_with_resolved_directory(path), str(path))
     reason = _missing_version_message(
-        f"{program} {wanted}", list(found.values()), in_actions="GITHUB_ACTIONS" in variables
+        f"{program} {wanted}", list(rejected.values()), in_actions="GITHUB_ACTIONS" in variables
     )
     file = _nearest_version_file(program, context, folder) if folder else None
     if file and file.version == wanted:

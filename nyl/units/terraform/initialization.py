@@ -241,7 +241,6 @@ def _in_init_directory(workdir: Workdir) -> Workdir:
 
 
 def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdir, ToolResult]:
-    """Run `init`, and repeat it with an empty plugin cache after a checksum error."""
     result = _init_in_either_workspace(workdir, *arguments)
     if result.exit_code != 0 and any("checksum" in line for line in result.last_lines):
         # The lock file may accept a downloaded archive although it rejects the unpacked copy in the cache.
@@ -296,7 +295,6 @@ def _declares_workspace(workdir: Workdir) -> bool:
 
 
 def _is_workspace_missing(workdir: Workdir) -> bool:
-    """Return whether `spec.workspace` names a workspace that the backend does not list."""
     if not _declares_workspace(workdir):
         return False
     result = workdir.read("workspace", "list", "-no-color", variables={**NO_EXTRA_ARGUMENTS, "TF_WORKSPACE": ""})

@@ -46,7 +46,7 @@ def plugin_cache_for_init(
     """
     cache = _shared_cache(context)
     lock_file = module / LOCK_FILE
-    first_init_marker = cache.with_name("plugins-used")
+    first_init_marker = cache.with_name("plugins-used")  # Before the first `init`, the cache is empty.
     unit_configures_cache = not context.variables.keys().isdisjoint(cache_variables(context))
     # The unit's own cache, which may be relative to the module, or else the shared one.
     configured_cache = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
@@ -58,23 +58,24 @@ def plugin_cache_for_init(
         missing = {entry.name for entry in read_lock_file(lock_file)} - set(map(_without_platform, packages))
         expects_download = missing or rejected or not first_init_marker.exists()
         if exclusive or unit_configures_cache or expects_download:
-            yield from _locked_init(context, lock_file, packages, hidden=set() if unit_configures_cache else rejected)
+            rejected_in_shared_cache = set() if unit_configures_cache else rejected
+            yield from _locked_init(context, lock_file, packages, rejected_in_shared_cache)
             first_init_marker.touch()
             return
     yield from _parallel_init(context, packages)
 
 
 def _locked_init(
-    context: ExecutionContext, lock_file: Path, packages: set[str], hidden: set[str]
+    context: ExecutionContext, lock_file: Path, packages: set[str], rejected_versions: set[str]
 ) -> Iterator[Mapping[str, str]]:
     """Let `init` download providers while the caller has the cache locked.
 
-    `init` would overwrite a package that `lock_file` rejects, although another unit may be running it. If such versions
-    are `hidden`, `init` gets a private cache without them.
+    `init` would overwrite a package that `lock_file` rejects, although another unit may be running it. So if there are
+    `rejected_versions`, `init` gets a private cache without them.
     """
     cache = _shared_cache(context)
-    visible = {package for package in packages if _without_platform(package) not in hidden}
-    private = _private_cache(context, visible) if hidden else None
+    visible = {package for package in packages if _without_platform(package) not in rejected_versions}
+    private = _private_cache(context, visible) if rejected_versions else None
     with keeping_archives(lock_file, cache.with_name(ARCHIVES), Path(context.variables["TMPDIR"])):
         yield {"TF_PLUGIN_CACHE_DIR": str(private)} if private else {}
     if private:

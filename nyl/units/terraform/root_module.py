@@ -156,7 +156,7 @@ class RootModule:
 
     @property
     def state(self) -> str | None:
-        """The name by which other units refer to this state. Terragrunt's `dependency` blocks use a directory."""
+        """The name by which other units refer to this state. The subclasses for Terragrunt return its directory."""
         return self.backend_state
 
     @property
@@ -186,7 +186,7 @@ class RootModule:
         return ignored_paths(blocks, self._file_reads, worktree)
 
     def unprepared_archives(self) -> Iterator[Location]:
-        """Yield the `archive_file` blocks that pack a directory, whose built files are missing without `prepare`."""
+        """Yield the `archive_file` blocks that pack a directory, whose built files may be missing without `prepare`."""
         if "prepare" in self._spec:
             return
         for scope in _scope_tree(self._scope, only_instantiated=True):
@@ -241,7 +241,6 @@ def _scope_tree(scope: Scope, *, only_instantiated: bool = False) -> Iterator[Sc
 
 
 def _may_have_instances(scope: Scope, block: HclBlock) -> bool:
-    """Return False if a block certainly has `count = 0` or an empty `for_each`."""
     return scope.attribute(block, "count") != 0 and scope.attribute(block, "for_each") not in ({}, [])
 
 

@@ -73,7 +73,7 @@ def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAU
     if backend == "local" and workspace != DEFAULT_WORKSPACE:
         defaults = {"workspace_dir": None}
     values = _normalized_location(backend, settings, defaults)
-    if not all(isinstance(value, str) for value in values.values()):
+    if not all(isinstance(value, str) for value in values.values()):  # A setting is missing or unknown.
         return None
     if backend == "local":
         path = local_state_path(values, workspace)
@@ -112,8 +112,9 @@ def _format_name(backend: str, values: Mapping[str, str], defaults: Mapping[str,
 
 
 def state_location(backend: Backend, variables: Mapping[str, str]) -> Mapping[str, Any]:
-    """Return the settings that locate a state, to test whether a variable changes them. They may contain credentials.
+    """Return the settings that locate a state. They may contain credentials.
 
+    To test whether `PGHOST` selects another state, compare the results with and without it in `variables`.
     PostgreSQL's defaults are included, so that `PGPORT=5432` makes no difference.
     """
     from_variables = settings_from_variables(backend.type, variables, variables.get)
@@ -160,7 +161,6 @@ def _backend_file_settings(paths: Sequence[str], source: ClaimSource) -> Mapping
 def _normalized_location(
     backend: str, settings: Mapping[str, Any], defaults: Mapping[str, str | None]
 ) -> dict[str, Any]:
-    """Return the value of each setting in `defaults`, normalized for the `pg` and `s3` backends."""
     values = {name: _nested_setting(settings, name) or default for name, default in defaults.items()}
     if backend == "pg" and isinstance(values["conn_str"], str):
         values["conn_str"] = _complete_connection(values["conn_str"], settings)
@@ -179,7 +179,6 @@ def _nested_setting(settings: Any, name: str) -> Any:
 
 
 def _is_reference(value: Mapping[str, Any]) -> bool:
-    """Return whether a value in the spec is a reference, such as `{fromUnit: ...}`."""
     return bool(REFERENCE_KEYS.intersection(value))
 
 

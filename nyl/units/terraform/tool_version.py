@@ -42,7 +42,7 @@ class Binary(Struct, frozen=True, dict=True):
     program: str
     path: Path
     version: str | None = None
-    """The version that it reports in the module directory, or None if `find_binary` did not need to query it."""
+    """The version that it reports in the module directory, or None if it was not queried."""
 
     @cached_property
     def is_direct(self) -> bool:
@@ -61,7 +61,7 @@ class Binary(Struct, frozen=True, dict=True):
 def query_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
     """Return the tool's version in the module directory. Raises TerraformError.
 
-    A shim's version is not cached: those of mise and tenv are not scripts, but select a version by directory.
+    A shim, such as mise's, selects a version by directory, so its answer is not cached.
     """
     if not binary.is_direct:
         return _uncached_version(binary, unit, context, folder)

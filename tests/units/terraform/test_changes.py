@@ -65,7 +65,7 @@ def digest(plan: Any) -> str:
 )
 def test_only_the_replacement_of_a_listed_type_is_routine(actions, listed, is_destructive) -> None:
     plan = edited(lambda plan: plan["resource_changes"][0]["change"].update(actions=actions))
-    change = read_plan(plan, destroy=False, routine_types={listed}).change
+    change = read_plan(plan, destroy=False, routine={listed}).change
     assert (change.resources[0].is_destructive, bool(change.destructions)) == (is_destructive, is_destructive)
     assert change.digest == digest(plan)
 
@@ -128,7 +128,7 @@ def database(actions=("update",), key="key", old=1, new=2, serial=1, tier="a", e
     after = {**kept, "disk": [{"size": new, "used": kept["time"]}], "tier": tier}
     planned = {"actions": list(actions), "before": before, "after": after, "after_unknown": {"serial": True}}
     changes = [{"address": "aws_db.main", "change": planned, **(entry or {})}]
-    return read_plan(PLAN | {"resource_changes": changes}, destroy=False, execution_key=key).change
+    return read_plan(PLAN | {"resource_changes": changes}, destroy=False, key=key).change
 
 
 @pytest.mark.parametrize(

@@ -177,10 +177,10 @@ class FileReads:
                     names.append(posixpath.relpath(f"/{path}", f"/{base}"))
         return to_set(names) if is_static else ANY
 
-    def mention(self, path: str, *, narrow: bool = False) -> None:
+    def add_possible(self, path: str, *, prefer_listed: bool = False) -> None:
         """Add to `possible` the file or directory that a string refers to, if there is one.
 
-        With `narrow`, add only the files that `spec.files` selects, unless it selects none of them.
+        With `prefer_listed`, add only the files that `spec.files` selects, unless it selects none of them.
         """
         located = self._locate(path, None)
         if located is None:
@@ -190,7 +190,7 @@ class FileReads:
         parents = accumulate(known_prefix.split("/")[:-1], posixpath.join)  # `a` and `a/b` for `a/b/c`
         if all(map(self._may_contain_files, parents)):
             matches = self._match_under(located)
-            self.possible.update(*(self._narrow(matches) if narrow else matches).values())
+            self.possible.update(*(self._narrow(matches) if prefer_listed else matches).values())
 
     def has_files(self, path: str) -> bool:
         """Return whether a path is a tracked file, or a directory with more than dotfiles. This adds no input."""

@@ -7,7 +7,7 @@ results in a `FileReads`, named `reads` throughout:
     source_dir = "../lambda"    The provider may read this directory, so its files go into `reads.possible`.
     file(var.unknown)           This could read any file, so the line goes into `reads.unbounded`, for a warning.
 
-`reads.add` records a required file, and `reads.mention` records the possible files that a string may refer to. Both
+`reads.add` records a required file, and `reads.add_possible` records the files that a string may refer to. Both
 become part of the unit's execution key and checkout.
 
 A `Scope` evaluates the expressions in one call of a module. In the resulting strings, `ANY` stands for unknown text
@@ -58,7 +58,7 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
     `variables` supplies the input variables, and records which were read, for the scan's cache.
     """
     root = request.root
-    # For the module `app` with `files: [app, data/*.json]`, both entries are selected, and the JSON files are extra.
+    # For the module `app`, `files: [app, data/*.json]` selects both entries. Only the JSON files add to the module's.
     selected_files = frozenset(request.declared)
     extra_files = frozenset(request.listed)
     reads = FileReads(tree, root, request.program, extra_files)
@@ -163,7 +163,6 @@ def _is_written_file_or_module_source(block: HclBlock, argument: str) -> bool:
 
 
 def _scan_string(block: HclBlock, argument: str, value: str, reads: FileReads) -> None:
-    """Add to `reads.possible` the files and directories that one string in an argument may refer to."""
     if argument in LOCAL_PATH_ARGUMENTS:
         if value.startswith(ANY):
             reads.unbounded.add(block.location)
@@ -171,9 +170,9 @@ def _scan_string(block: HclBlock, argument: str, value: str, reads: FileReads) -
             reads.archived.add((block.location, value))  # causes a warning unless Git has this path
     for path in _possible_paths(argument, value):
         # `cd ../shared` in a command, or "../${var.unknown}", can match far more files than are read. If the user has
-        # listed some of the matches in `spec.files`, `narrow` adds only those.
+        # listed some of the matches in `spec.files`, add only those.
         may_match_too_much = argument in _COMMAND_ARGUMENTS or ANY in path
-        reads.mention(path, narrow=may_match_too_much)
+        reads.add_possible(path, prefer_listed=may_match_too_much)
 
 
 def _is_archive(block: HclBlock) -> bool:
@@ -198,7 +197,6 @@ def _possible_paths(argument: str, value: str) -> list[str]:
 
 @cache
 def _expects_path(argument: str) -> bool:
-    """Return whether an argument's name suggests that its value is a path."""
     return argument in _COMMAND_ARGUMENTS or _PATH_ARGUMENT.search(argument) is not None
 
 
@@ -209,15 +207,14 @@ def runs_program(block: HclBlock) -> bool:
 
 
 def _add_program_files(reads: FileReads, selected_files: frozenset[str]) -> None:
-    """Record in `reads.possible` the files that a script is likely to open."""
     for path in selected_files:
         # A script may follow a symlink. That can lead to a large directory, so prefer the files in `spec.files`.
         if reads.tree.mode(path) == SYMLINK:
-            reads.mention(f"{CLONE}/{path}", narrow=True)
+            reads.add_possible(f"{CLONE}/{path}", prefer_listed=True)
     for module in reads.loaded.values():
         # A module elsewhere, such as `../modules/build`, may run any script in its directory.
         if selected_files.isdisjoint(module.files) and any(map(runs_program, module.blocks)):
-            reads.mention(f"{CLONE}/{module.directory}")
+            reads.add_possible(f"{CLONE}/{module.directory}")
 
 
 def _reads_changing_data(block: HclBlock) -> bool:

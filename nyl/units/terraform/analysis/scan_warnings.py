@@ -29,18 +29,18 @@ _EXACT_VERSION = re.compile(r"\s*=?\s*v?\d[\w.+-]*\s*")  # such as "5.1.0" or "=
 
 
 def unpinned_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
-    """Return the name and location of each `module` block whose source is unpinned, according to `can_move`."""
+    """Return the name and location of each `module` block whose source is unpinned."""
     unpinned: dict[str, Location] = {}
     for scope in scopes:
         for call in scope.module.of_type("module"):
             source = scope.attribute(call, "source")
             version = scope.attribute(call, "version") if "version" in call.attributes else ""
-            if can_move(source, version):
+            if is_unpinned(source, version):
                 unpinned.setdefault("".join(call.labels), call.location)
     return unpinned
 
 
-def can_move(source: object, version: object) -> bool:
+def is_unpinned(source: object, version: object) -> bool:
     """Return whether a remote module is unpinned, so that the same `source` can lead to different code later.
 
     Examples are a repository with `?ref=main`, and a registry module with `version = "~> 5.0"`. The rest of a
@@ -74,21 +74,21 @@ def unpinned_warnings(unpinned: Mapping[str, Location]) -> Iterator[Diagnostic]:
 
 
 def _combined_warning(problem: str, blocks: Mapping[str, Location], fix: str) -> Diagnostic:
-    """Return one warning that names several blocks, at the location of the first."""
     names = list(blocks)
     more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
     return untracked_warning(blocks[names[0]], f"{problem}: {', '.join(names[:_MAX_NAMES])}{more}.", fix)
 
 
-def file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence[Location]) -> Iterator[Diagnostic]:
+def file_warnings(scan: RootScan, reads: FileReads, program_blocks: Sequence[Location]) -> Iterator[Diagnostic]:
     """Report the files that the execution key or the checkout may lack. `program_blocks` run a local program."""
-    if program_blocks and not request.spec.get("files"):  # A program may build an archive from files that nyl misses.
+    # A `local-exec` may build `dist/` for an `archive_file`, from sources that only `spec.files` could track.
+    if program_blocks and not scan.spec.get("files"):
         yield from _built_archive_warnings(reads)
-    if request.spec["checkout"] == "files":
+    if scan.spec["checkout"] == "files":
         yield from map(_partial_checkout_warning, (*program_blocks, *reads.unbounded))
     # `listed` has the data files in `spec.files`, and `required` those that the module is known to read. If the user
     # listed any other file, assume that it is meant for a path that nyl cannot determine.
-    other_files = set(request.listed) - reads.required
+    other_files = set(scan.listed) - reads.required
     yield from path_warnings(reads, files_cover_unknown_paths=bool(other_files))
 
 

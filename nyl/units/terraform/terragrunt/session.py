@@ -12,7 +12,7 @@ The record shows whether the tool ran at all, and whether a failure was the tool
 give the tool another command than Terragrunt's:
 
     To                            Terragrunt runs    The tool runs
-    tear down                     destroy            apply, with the saved destroy plan
+    tear down                     destroy's hooks    apply, with the saved destroy plan
     retry `init` with mocks       plan               only the `init` that Terragrunt starts before a plan
 
 nyl's other commands, such as `show` and `state pull`, run the tool directly, in the directory and with the environment
@@ -133,7 +133,6 @@ class TerragruntSession:
         tool_command, *options = arguments
         if tool_command == "plan":
             self._has_destroy_plan = "-destroy" in options
-        # A teardown needs the hooks and checks of `destroy`.
         terragrunt_command = "destroy" if tool_command == "apply" and self._has_destroy_plan else tool_command
         previous_workspace = self._workspace  # Running the command replaces `self.variables`, which select it.
         if tool_command == "init":
@@ -325,7 +324,6 @@ class TerragruntSession:
 
 
 def _check_plan_mode(added: Sequence[str]) -> None:
-    """Raise TerraformError if the arguments that Terragrunt has `added` to `plan` change its mode."""
     for option in ("destroy", "refresh-only"):
         matching = " ".join(word for word in added if word.lstrip("-").startswith(option))
         if options_in(matching).get(option):
@@ -353,7 +351,6 @@ def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path
 
 
 def _before_any_effect(message: str) -> TerraformError:
-    """Return an error which reports that no resource was changed."""
     error = TerraformError(message)
     error.started = False
     return error

@@ -22,7 +22,7 @@ from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import Module, version_files
 from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.input_discovery import discover_inputs
-from nyl.units.terraform.analysis.scan_warnings import can_move, path_warnings, untracked_warning
+from nyl.units.terraform.analysis.scan_warnings import is_unpinned, path_warnings, untracked_warning
 from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
 from nyl.units.terraform.analysis.terragrunt.exclusions import find_exclusion
 from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, passed_state_variables, passed_version_variables
@@ -149,7 +149,7 @@ def _has_outside_inputs(config: TerragruntConfig) -> bool:
 
 def _has_unpinned_source(config: TerragruntConfig) -> bool:
     """Return whether `terraform.source` is remote and can lead to different code later, as with `?ref=main`."""
-    return any(can_move(source, version="") for source in config.sources if not source.startswith(CLONE))
+    return any(is_unpinned(source, version="") for source in config.sources if not source.startswith(CLONE))
 
 
 def _warnings(config: TerragruntConfig, spec: Mapping[str, Any]) -> Iterator[Diagnostic]:
