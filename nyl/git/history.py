@@ -20,15 +20,8 @@ from itertools import chain, repeat
 
 from msgspec import Struct
 
-from nyl.git.deepening import (
-    BRANCHES_AND_TAGS,
-    ROUND_DEPTHS,
-    boundary_behind,
-    deepen_behind,
-    fetch_commit,
-    request_depth,
-    rev_list,
-)
+from nyl.git import deepening
+from nyl.git.deepening import BRANCHES_AND_TAGS, ROUND_DEPTHS
 from nyl.git.graph import CommitGraph, has_records
 from nyl.git.local_refs import reflog_commits
 from nyl.git.repository import Repository
@@ -121,11 +114,11 @@ def _fetch_round(
     remote: RefStore, tip_frontier: dict[str, int], commit_frontier: dict[str, int], depth: int, refs: Sequence[str]
 ) -> _Round:
     wanted = _commits_to_request(tip_frontier, commit_frontier, depth)
-    first_try = last_try = remote.request_graph(wanted, request_depth(wanted, depth))
+    first_try = last_try = remote.request_graph(wanted, deepening.request_depth(wanted, depth))
     # One unavailable commit fails the whole request, so retry with only the tips' frontier.
     if first_try is not CommitFetch.FETCHED and wanted != tip_frontier.keys():
         wanted = set(tip_frontier)
-        last_try = remote.request_graph(wanted, request_depth(wanted, depth))
+        last_try = remote.request_graph(wanted, deepening.request_depth(wanted, depth))
     if last_try is CommitFetch.REJECTED and refs:  # The remote does not accept requests by commit ID.
         remote.fetch_depth(FULL_DEPTH, *refs)
     return _Round(wanted, found_only_tip_frontier=first_try is CommitFetch.MISSING and last_try is CommitFetch.FETCHED)
@@ -136,7 +129,7 @@ def precedes(repository: Repository, remote: RefStore, commit: str, other: str, 
 
     A shallow clone fetches the files of neither. Raises NYL-REMOTE-UNAVAILABLE.
     """
-    if not repository.is_shallow and not fetch_commit(repository, remote, other):
+    if not repository.is_shallow and not deepening.fetch_commit(repository, remote, other):
         return None
     return search_history(remote, commit, [other], (*refs, *BRANCHES_AND_TAGS))
 
@@ -167,14 +160,14 @@ def fetch_between(remote: RefStore, commit: str, tip: str, refs: Sequence[str] =
     for depth in ROUND_DEPTHS:
         if _is_local_ancestor(repository, commit, [tip]):
             return
-        tip_frontier = boundary_behind(repository, [tip], excluded=[commit])
+        tip_frontier = deepening.boundary_behind(repository, [tip], excluded=[commit])
         if not tip_frontier:
             return
-        commit_frontier = boundary_behind(repository, [commit], excluded=[tip])
-        if deepen_behind(remote, _commits_to_request(tip_frontier, commit_frontier, depth), depth):
+        commit_frontier = deepening.boundary_behind(repository, [commit], excluded=[tip])
+        if deepening.deepen_behind(remote, _commits_to_request(tip_frontier, commit_frontier, depth), depth):
             continue
         # Nothing arrived. One unavailable commit fails the whole request, so retry with only the tip's frontier.
-        if not deepen_behind(remote, tip_frontier, depth, fallback=refs):
+        if not deepening.deepen_behind(remote, tip_frontier, depth, fallback=refs):
             return
 
 
@@ -187,7 +180,10 @@ def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
     repository = remote.repository
     if not (local and repository.is_shallow) or repository.resolve(commit) is not None:
         return
-    if remote.request_commits({commit, *boundary_behind(repository, local)}, _NEARBY_DEPTH) is CommitFetch.FETCHED:
+    if (
+        remote.request_commits({commit, *deepening.boundary_behind(repository, local)}, _NEARBY_DEPTH)
+        is CommitFetch.FETCHED
+    ):
         search_history(remote, commit, local, refs=())  # Records the commits in between.
 
 
@@ -214,14 +210,14 @@ def _is_local_ancestor(repository: Repository, commit: str, tips: Iterable[str])
     oid = repository.resolve(commit) if distinct_tips else None
     # List the tips' history down to the commit's parents (`^@`). The reverse query, `git rev-list COMMIT --not TIPS`,
     # would stop early if commit times are out of order.
-    return oid is not None and oid in rev_list(repository, distinct_tips, [f"{oid}^@"])
+    return oid is not None and oid in deepening.rev_list(repository, distinct_tips, [f"{oid}^@"])
 
 
 def _peel_tags(repository: Repository, tips: Collection[str]) -> list[str]:
     """Replace each annotated tag among `tips` with its commit. IDs that the clone lacks are returned unchanged."""
-    commits = rev_list(repository, tips, (), "--no-walk") if tips else []
+    commits = deepening.rev_list(repository, tips, (), "--no-walk") if tips else []
     tags_or_missing = set(tips).difference(commits)
     # `--objects` also lists the tag objects themselves. The tips that it omits are not in the clone, and are kept.
     options = ("--no-walk", "--objects", "--no-object-names", "--filter=tree:0")
-    local_objects = rev_list(repository, tags_or_missing, (), *options) if tags_or_missing else []
+    local_objects = deepening.rev_list(repository, tags_or_missing, (), *options) if tags_or_missing else []
     return [*commits, *tags_or_missing.difference(local_objects)]

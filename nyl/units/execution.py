@@ -12,6 +12,7 @@ from typing import Any, TypeVar, cast
 
 from nyl.core.masking import Masker
 from nyl.core.structs import replace
+from nyl.units import validation
 from nyl.units.context import UnitContext
 from nyl.units.driver import (
     Capability,
@@ -41,15 +42,7 @@ from nyl.units.outcomes import (
     VerifyOutcome,
 )
 from nyl.units.public_outcomes import masked, public_plan, writable
-from nyl.units.validation import (
-    InvalidOutcome,
-    validate_execution,
-    validate_inspection,
-    validate_native,
-    validate_plan,
-    validate_teardown,
-    validate_verification,
-)
+from nyl.units.validation import InvalidOutcome
 
 _Outcome = TypeVar(
     "_Outcome", Outcome, TeardownOutcome, VerifyOutcome, InspectOutcome, PlanOutcome, NativeOutcome, Failed | None
@@ -68,7 +61,7 @@ def execute(driver: Driver, unit: ResolvedUnit, context: UnitContext) -> Outcome
         return Failed(FailureCategory.START, retryable=True, message=_CANCELLED, started=False)
 
     def call() -> Outcome:
-        return validate_execution(driver, unit, context, driver.execute(unit, context))
+        return validation.validate_execution(driver, unit, context, driver.execute(unit, context))
 
     return _call_driver(unit, context, call, Uncertain)
 
@@ -88,7 +81,7 @@ def tear_down(
     capable = cast(TearsDown, driver)
 
     def call() -> TeardownOutcome:
-        return validate_teardown(unit, context, capable.teardown(unit, context, receipt, order))
+        return validation.validate_teardown(unit, context, capable.teardown(unit, context, receipt, order))
 
     return _call_driver(unit, context, call, Uncertain)
 
@@ -123,7 +116,7 @@ def verify(driver: Driver, unit: ResolvedUnit, context: UnitContext, receipt: Re
     capable = cast(Verifies, driver)
 
     def call() -> VerifyOutcome:
-        return validate_verification(unit, context, capable.verify(unit, context, receipt))
+        return validation.validate_verification(unit, context, capable.verify(unit, context, receipt))
 
     return _call_driver(unit, context, call, _driver_error)
 
@@ -133,7 +126,7 @@ def recheck(driver: Driver, unit: ResolvedUnit, context: UnitContext, receipt: R
     capable = cast(Rechecks, driver)
 
     def call() -> VerifyOutcome:
-        return validate_verification(unit, context, capable.recheck_attestations(unit, context, receipt))
+        return validation.validate_verification(unit, context, capable.recheck_attestations(unit, context, receipt))
 
     return _call_driver(unit, context, call, _driver_error)
 
@@ -147,7 +140,7 @@ def inspect(driver: Driver, unit: ResolvedUnit, context: UnitContext, receipt: R
     capable = cast(Inspects, driver)
 
     def call() -> InspectOutcome:
-        return validate_inspection(unit, context, capable.inspect(unit, context, receipt))
+        return validation.validate_inspection(unit, context, capable.inspect(unit, context, receipt))
 
     return _call_driver(unit, context, call, Unknown)
 
@@ -166,7 +159,10 @@ def native(
         return Failed(FailureCategory.START, retryable=True, message=_CANCELLED)
     capable = cast(RunsNatively, driver)
     return _call_driver(
-        unit, context, lambda: validate_native(unit, capable.native(unit, context, receipt, arguments)), _driver_error
+        unit,
+        context,
+        lambda: validation.validate_native(unit, capable.native(unit, context, receipt, arguments)),
+        _driver_error,
     )
 
 
@@ -196,7 +192,7 @@ def sanitized_plan(unit: ResolvedUnit, context: UnitContext, call: Callable[[], 
     return _call_driver(
         unit,
         context,
-        lambda: public_plan(unit, validate_plan(unit, call()), context.masker, context.runner_values),
+        lambda: public_plan(unit, validation.validate_plan(unit, call()), context.masker, context.runner_values),
         _driver_error,
     )
 

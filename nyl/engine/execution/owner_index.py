@@ -7,12 +7,7 @@ nyl's state for `prod`, which is read only when a check first needs it.
 from functools import cached_property
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.execution.claim_owners import (
-    fetch_owners,
-    owners_in_other_environments,
-    recorded_claimant,
-    unfinished_claimants,
-)
+from nyl.engine.execution import claim_owners
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.states import States
 from nyl.engine.rules import claims as rules
@@ -37,7 +32,7 @@ class OwnerIndex:
     @cached_property
     def by_other_environment(self) -> dict[str, ClaimIndex | NylError]:
         """The owners in each other environment, or the error that prevents reading its state."""
-        return dict(owners_in_other_environments(self._states, self._recorded_units.environment))
+        return dict(claim_owners.owners_in_other_environments(self._states, self._recorded_units.environment))
 
     def update(self, unit: Claimant) -> None:
         """Set the claims of one of this environment's units."""
@@ -51,9 +46,9 @@ class OwnerIndex:
         for name, document in ledger.recorded.items():
             is_deployed = document.unit.uid is not None
             if is_deployed and name not in self.in_this_environment:
-                self.update(recorded_claimant(self._recorded_units, document, ledger.observed_of(name)))
+                self.update(claim_owners.recorded_claimant(self._recorded_units, document, ledger.observed_of(name)))
         not_imported = set(ledger.takeover.pending)  # units with a dead run's results that are yet to be imported
-        unfinished = unfinished_claimants(self._recorded_units, ledger.snapshot) if not_imported else ()
+        unfinished = claim_owners.unfinished_claimants(self._recorded_units, ledger.snapshot) if not_imported else ()
         self._dead_run_units = [unit for unit in unfinished if unit.name in not_imported]
 
     def fetch_competing_environments(self, unit: Claimant, wanted: Claims, declared_units: ClaimIndex) -> None:
@@ -68,13 +63,13 @@ class OwnerIndex:
             # Unlike Terraform, a script has no state lock that would stop the second run.
             self._states.invalidate()
             environment = self._recorded_units.environment
-            self.by_other_environment = dict(owners_in_other_environments(self._states, environment))
+            self.by_other_environment = dict(claim_owners.owners_in_other_environments(self._states, environment))
             return
         candidates = declared_units.candidates(wanted)
         competitors = {other.environment for other in candidates if rules.shared_resource(wanted, other.claims)}
         declared_environments = self._recorded_units.workspace.worktree.declared.keys()
         for name in competitors & self.by_other_environment.keys() & declared_environments:
-            self.by_other_environment[name] = fetch_owners(self._states, name)
+            self.by_other_environment[name] = claim_owners.fetch_owners(self._states, name)
 
     def all(self) -> list[Claimant]:
         """Return the owners in all environments whose state is readable."""

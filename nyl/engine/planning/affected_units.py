@@ -14,13 +14,7 @@ from collections.abc import Collection, Iterable, Mapping, Set
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.planning.base_branch import (
-    changed_declarations,
-    fingerprint_of,
-    prepare_at_commit,
-    proposed_commit,
-    units_with_changed_secrets,
-)
+from nyl.engine.planning import base_branch
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.remotes import SourceRemote
@@ -128,7 +122,7 @@ def _may_have_state(invocation: Invocation, prepared: PreparedEnvironment) -> bo
 
 
 def _setup_differs(workspace: Workspace, base: str) -> bool:
-    proposal = proposed_commit(workspace)
+    proposal = base_branch.proposed_commit(workspace)
     if proposal is None or not SourceRemote(workspace).has_commit(base):
         return True
     running_workflow = workspace.environ.get("GITHUB_WORKFLOW_REF", "")
@@ -148,8 +142,8 @@ def _changed_units(invocation: Invocation, new: PreparedEnvironment, base: str) 
         old = _environment_at_base(invocation, new, base)
         if old is None:
             return new.order
-        changed = changed_declarations(old, new)
-        changed |= units_with_changed_secrets(invocation.workspace, new, base)
+        changed = base_branch.changed_declarations(old, new)
+        changed |= base_branch.units_with_changed_secrets(invocation.workspace, new, base)
         changed |= _units_with_changed_policies(invocation, new)
     except NylError:
         return new.order
@@ -175,7 +169,7 @@ def _environment_at_base(invocation: Invocation, new: PreparedEnvironment, base:
     # commit, for example, the base deploys that commit too.
     if not new.source.is_proposal:
         return new
-    return prepare_at_commit(workspace, invocation.sources, new.name, base)
+    return base_branch.prepare_at_commit(workspace, invocation.sources, new.name, base)
 
 
 def _units_with_changed_policies(invocation: Invocation, prepared: PreparedEnvironment) -> set[str]:
@@ -203,6 +197,8 @@ def _fingerprint_may_differ(
     if unit.references or unit.promotions:
         return True  # It needs the values of its producers or of a promotion, which are not known here.
     try:
-        return fingerprint_of(invocation, old, name, values={}) != fingerprint_of(invocation, new, name, values={})
+        return base_branch.fingerprint_of(invocation, old, name, values={}) != base_branch.fingerprint_of(
+            invocation, new, name, values={}
+        )
     except NylError:
         return True

@@ -21,14 +21,7 @@ from nyl.engine.rules.takeover import Takeover
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.attestations import Attestation
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import (
-    Data,
-    DesiredUnit,
-    Hold,
-    LifecycleState,
-    ObservedUnit,
-    Provenance,
-)
+from nyl.state.model.documents import Data, DesiredUnit, Hold, LifecycleState, ObservedUnit, Provenance
 from nyl.state.model.renaming import Renaming
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import ReceiptFacts

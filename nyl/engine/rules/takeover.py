@@ -29,15 +29,7 @@ from nyl.engine.rules.exec_repairs import repair_of
 from nyl.engine.rules.import_decisions import ImportDecision, ImportOutcome, decide_import
 from nyl.engine.rules.import_warnings import late_warning, superseded_warning
 from nyl.state.model.coordination import Break, Checkpoint
-from nyl.state.model.documents import (
-    Condition,
-    ConditionState,
-    Data,
-    DesiredUnit,
-    LifecycleState,
-    ObservedUnit,
-    Work,
-)
+from nyl.state.model.documents import Condition, ConditionState, Data, DesiredUnit, LifecycleState, ObservedUnit, Work
 from nyl.state.model.snapshot import RunRef, StateSnapshot
 
 

@@ -18,13 +18,9 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.git.config import shared_url
 from nyl.git.project_remote import checked_remote_name, project_url
+from nyl.kubernetes.catalog import applications
 from nyl.kubernetes.catalog.app_projects import app_project
-from nyl.kubernetes.catalog.applications import (
-    ApplicationNames,
-    application,
-    catalog_application,
-    namespace_application,
-)
+from nyl.kubernetes.catalog.applications import ApplicationNames
 from nyl.kubernetes.catalog.namespaces import ManagedNamespace
 from nyl.kubernetes.catalog.objects import CatalogContext, unique_objects
 from nyl.kubernetes.catalog.options import with_matching_diff
@@ -76,8 +72,8 @@ def _catalog_builders(
         yield partial(_release_application, context, names, release, overrides[address])
     for namespace in managed:
         if namespace.owner is None:
-            yield partial(namespace_application, context, namespace.group, namespace.name)
-    yield partial(catalog_application, context)
+            yield partial(applications.namespace_application, context, namespace.group, namespace.name)
+    yield partial(applications.catalog_application, context)
 
 
 def _release_application(
@@ -85,7 +81,7 @@ def _release_application(
 ) -> Manifest:
     group = release.group
     document = release.document
-    manifest = application(context, group, document, names.of(group, document), release.destination or "")
+    manifest = applications.application(context, group, document, names.of(group, document), release.destination or "")
     manifest = customized(manifest, override, group, document.location)
     # Server-side apply needs matching compare options. They come last, because they depend on the override.
     return with_matching_diff(manifest) if group.sync_defaults is SyncDefaults.SERVER_SIDE else manifest

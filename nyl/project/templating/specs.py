@@ -16,16 +16,10 @@ from nyl.core.diagnostics import NylError, Problems
 from nyl.core.pointers import join, lies_in, split
 from nyl.core.text import nearest
 from nyl.core.yaml.scalars import YamlError
+from nyl.project.parsing import values
 from nyl.project.parsing.kind_schemas import spec_schema
 from nyl.project.parsing.template_tags import has_template_tags
-from nyl.project.parsing.values import (
-    DURATION_FIX,
-    NOT_A_MAPPING,
-    ValidatedResource,
-    parse_text,
-    resource_error,
-    schema_errors,
-)
+from nyl.project.parsing.values import DURATION_FIX, NOT_A_MAPPING, ValidatedResource
 from nyl.project.resources import Environment
 from nyl.project.templating.problems import ValueProblem, report_problems
 from nyl.project.templating.templates import MAX_EXCERPT_LENGTH, Templates, TemplateText, line_excerpt
@@ -103,7 +97,7 @@ class SpecChecker:
             root="/spec",
         )
         if not isinstance(spec, dict):
-            raise resource_error(resource, "", "must be a mapping.", "write `spec` as a mapping of fields")
+            raise values.resource_error(resource, "", "must be a mapping.", "write `spec` as a mapping of fields")
         merged = {**defaults, **_without_empty(spec, spec_schema(self._kind))}
         problems = Problems()
         rejected = dict(_unknown_env_fields(merged, resource))
@@ -130,7 +124,7 @@ class SpecChecker:
         problems = self._validator.problems(spec)
         remaining = [problem for problem in problems if not any(lies_in(problem.pointer, field) for field in rejected)]
         fields = self._kind.reference_fields
-        return schema_errors(
+        return values.schema_errors(
             (problem for problem in remaining if not _is_reference(spec, problem.pointer, fields)), resource
         )
 
@@ -143,10 +137,10 @@ def parse_spec(
     Raises NYL-TEMPLATE-INVALID if the output is invalid YAML or has other top-level keys.
     """
     if not has_template_tags(template.text):
-        return _only_spec(parse_text(rendered, template.file, template.line, text_fields), template)
+        return _only_spec(values.parse_text(rendered, template.file, template.line, text_fields), template)
     # A template can add or remove lines. Count the rendered lines from 1, and map an error's line back to the template.
     try:
-        return _only_spec(parse_text(rendered, template.file, 1, text_fields), template)
+        return _only_spec(values.parse_text(rendered, template.file, 1, text_fields), template)
     except NylError as error:
         diagnostic = error.diagnostic
         if diagnostic.code is not Code.YAML_INVALID:
@@ -235,7 +229,7 @@ def _timeout_errors(spec: Mapping[str, Any], resource: ValidatedResource) -> Ite
         valid = False
     if not valid:
         sentence = f"must be a duration of at most 7d, not {spec['timeout']!r}."
-        yield resource_error(resource, "/timeout", sentence, DURATION_FIX)
+        yield values.resource_error(resource, "/timeout", sentence, DURATION_FIX)
 
 
 def _env_value_errors(spec: Mapping[str, Any], resource: ValidatedResource) -> Iterator[NylError]:
@@ -262,7 +256,9 @@ def _attestation_errors(kind: UnitKind, spec: Mapping[str, Any], resource: Valid
     names = [entry["name"] for entry in spec.get("attestations", ())]
     for index, name in enumerate(names):
         if name in names[:index]:
-            yield resource_error(resource, f"/attestations/{index}", f"repeats the name {name}.", "remove or rename it")
+            yield values.resource_error(
+                resource, f"/attestations/{index}", f"repeats the name {name}.", "remove or rename it"
+            )
 
 
 def _is_reference(spec: Mapping[str, Any], pointer: str, fields: tuple[str, ...]) -> bool:

@@ -28,16 +28,8 @@ from nyl.core.structs import replace
 from nyl.git.config import Identity
 from nyl.git.remote.remotes import Remote
 from nyl.git.updates import PushResult, RefUpdate
-from nyl.state.leasing.grants import (
-    Grant,
-    Handover,
-    LeasePush,
-    Leftovers,
-    Position,
-    leftovers,
-    withdraw,
-    withdraw_quietly,
-)
+from nyl.state.leasing import grants
+from nyl.state.leasing.grants import Grant, Handover, LeasePush, Leftovers, Position
 from nyl.state.leasing.saved_runs import SavedRuns
 from nyl.state.model.coordination import Break, Lease, LeaseState, RunRecord, RunState
 from nyl.state.model.documents import Hold
@@ -224,7 +216,7 @@ class _Acquisition:
             result = push.result or self._access.push(push.updates, "lease")
             return result, self._access.fetch_tips()
         except BaseException:
-            withdraw_quietly(self._access, self._committer, push.position, self._known_runs)
+            grants.withdraw_quietly(self._access, self._committer, push.position, self._known_runs)
             raise
 
     def _handle_failed_push(
@@ -234,7 +226,7 @@ class _Acquisition:
         self._delete_run_refs(fetched, position)
         # The remote accepted the lease but does not list it. Other runs could not see it either.
         if result.accepted and fetched.lease is None:
-            withdraw(self._access, self._committer, position, self._known_runs)
+            grants.withdraw(self._access, self._committer, position, self._known_runs)
             raise coordination_hidden(self._access.refs)
         has_lease_moved = fetched.lease != expected_lease
         if has_lease_moved:  # Another writer explains the failure.
@@ -259,10 +251,10 @@ class _Acquisition:
         try:
             grant = self._grant(position, fetched, replaced)
         except BaseException:
-            withdraw_quietly(self._access, self._committer, position, self._known_runs)
+            grants.withdraw_quietly(self._access, self._committer, position, self._known_runs)
             raise
         if grant is None:
-            withdraw(self._access, self._committer, position, self._known_runs)
+            grants.withdraw(self._access, self._committer, position, self._known_runs)
         return grant
 
     def _grant(self, position: Position, fetched: RefTips, replaced: Leftovers) -> Grant | None:
@@ -275,7 +267,7 @@ class _Acquisition:
             return None
         # The fetch may show more refs with nothing to import than the push has deleted. Try to delete those too.
         already_pushed = set(replaced.tidying)
-        deletions = leftovers(fetched, replaced.lease, assessment, runs_with_holds=holds).tidying
+        deletions = grants.leftovers(fetched, replaced.lease, assessment, runs_with_holds=holds).tidying
         remaining_deletions = [update for update in deletions if update not in already_pushed]
         if remaining_deletions:
             self._access.push(remaining_deletions, "tidying")
@@ -290,7 +282,7 @@ class _Acquisition:
             lease = self._access.lease(fetched)
             assessment, _, holds = self._read_status(fetched, lease)
             if self._is_available(assessment):
-                return leftovers(fetched, lease, assessment, runs_with_holds=holds)
+                return grants.leftovers(fetched, lease, assessment, runs_with_holds=holds)
             if self._access.clock.monotonic() >= self._wait_deadline:
                 break
             self._report_wait(assessment)

@@ -33,13 +33,7 @@ from nyl.git.shallow import FULL_DEPTH
 from nyl.git.updates import RefStore
 from nyl.state.model.commit_message import OPERATION, RUN_ID, parse_transition
 from nyl.state.model.paths import StateRefs
-from nyl.state.storage.history_errors import (
-    branches_deleted,
-    diverged,
-    history_forked,
-    history_replaced,
-    restore_commands,
-)
+from nyl.state.storage import history_errors
 
 _MARKERS = "refs/nyl-seen"
 _REFLOG_ENTRIES = 5
@@ -127,18 +121,20 @@ class SeenRefs:
         remote = self._remote
         rewritten = [ref for ref in dropped if ref in fetched]
         if not rewritten:
-            return branches_deleted(refs, remote, fetched, dropped)
+            return history_errors.branches_deleted(refs, remote, fetched, dropped)
         if self._repository.is_shallow:
             remote.fetch_depth(FULL_DEPTH, *refs.state)
         # The history may have been rewritten to remove a secret, as with `git filter-repo`. Restoring it would publish
         # the secret again, so the error only explains how to accept the new one.
         if all(ref in fetched and self._is_copy_or_squash(old, fetched[ref]) for ref, old in dropped.items()):
-            return history_replaced(refs, remote, dropped)
+            return history_errors.history_replaced(refs, remote, dropped)
         # Restoring the old tip would erase the runs that were recorded since the reset.
         if any(self._runs_since(dropped[ref], fetched[ref]) for ref in rewritten):
-            return history_forked(refs, remote, dropped, fetched)
+            return history_errors.history_forked(refs, remote, dropped, fetched)
         ref = rewritten[0]
-        return diverged(refs, remote, ref, dropped[ref], fetched[ref], restore_commands(remote, dropped, fetched))
+        return history_errors.diverged(
+            refs, remote, ref, dropped[ref], fetched[ref], history_errors.restore_commands(remote, dropped, fetched)
+        )
 
     def _is_copy_or_squash(self, old: str, new: str) -> bool:
         """Check whether a rewrite kept all results."""

@@ -35,11 +35,7 @@ class Committer(Struct, frozen=True):
     at: Instant
 
     def spec(
-        self,
-        message: str,
-        changes: Mapping[str, bytes | None],
-        parents: Sequence[str] = (),
-        from_nothing: bool = False,
+        self, message: str, changes: Mapping[str, bytes | None], parents: Sequence[str] = (), from_nothing: bool = False
     ) -> CommitSpec:
         """Return a commit that applies `changes` to its first parent or, with `from_nothing`, to an empty tree."""
         return CommitSpec(

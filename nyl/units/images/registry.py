@@ -19,14 +19,8 @@ from nyl.units.images.transport import ConnectionOptions, RegistryDenied, Regist
 if TYPE_CHECKING:
     from requests import Response
 
-_INDEXES = (
-    "application/vnd.oci.image.index.v1+json",
-    "application/vnd.docker.distribution.manifest.list.v2+json",
-)
-_MANIFESTS = (
-    "application/vnd.oci.image.manifest.v1+json",
-    "application/vnd.docker.distribution.manifest.v2+json",
-)
+_INDEXES = ("application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json")
+_MANIFESTS = ("application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json")
 _MEDIA_TYPES = (*_INDEXES, *_MANIFESTS)
 _MALFORMED_JSON_ERRORS = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 
@@ -127,10 +121,7 @@ class Registry:
     def set_tag(self, tag: str, manifest: ImageManifest) -> None:
         """Point a tag at an existing manifest. Raises TagRefused if a retry cannot succeed."""
         response = self._transport.request(
-            "PUT",
-            self._path("manifests", tag),
-            headers={"Content-Type": manifest.media_type},
-            data=manifest.body,
+            "PUT", self._path("manifests", tag), headers={"Content-Type": manifest.media_type}, data=manifest.body
         )
         may_succeed_later = is_temporary(response) or response.status_code == 401
         if may_succeed_later:

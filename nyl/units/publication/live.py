@@ -17,12 +17,8 @@ from typing import Any
 from msgspec import Struct, field
 
 from nyl.core.text import abridged, enumerated
-from nyl.kubernetes.publication.applications import (
-    ApplicationSource,
-    application_source,
-    automated_sync,
-    confirming_command,
-)
+from nyl.kubernetes.publication import applications
+from nyl.kubernetes.publication.applications import ApplicationSource
 
 REFRESH = "argocd.argoproj.io/refresh"
 """The annotation that makes Argo CD read the branch again. Argo CD removes it when it has done so."""
@@ -197,13 +193,13 @@ class LiveApplication(Fields, frozen=True):
     @property
     def source(self) -> ApplicationSource:
         """The repository, branch and path in `spec.source`."""
-        return application_source({"spec": self.spec})
+        return applications.application_source({"spec": self.spec})
 
     @property
     def is_compared(self) -> bool:
         """Whether the last comparison used the present `spec.source` and `spec.ignoreDifferences`."""
         compared = self.status.sync.compared_to
-        is_same_source = application_source({"spec": compared}) == self.source
+        is_same_source = applications.application_source({"spec": compared}) == self.source
         return is_same_source and _ignore_rules(compared) == _ignore_rules(self.spec)
 
     @property
@@ -236,7 +232,7 @@ class LiveApplication(Fields, frozen=True):
     @property
     def automation(self) -> frozenset[str] | None:
         """The enabled settings of the automated sync, such as `prune`, or None if syncs are manual."""
-        return automated_sync({"spec": self.spec})
+        return applications.automated_sync({"spec": self.spec})
 
     @property
     def is_syncing(self) -> bool:
@@ -276,7 +272,7 @@ def deletion_obstacles(application: LiveApplication) -> Iterator[Obstacle]:
     """Yield the obstacles to deleting an Application, or to pruning its objects."""
     metadata = application.metadata
     status = application.status
-    confirm = f"confirm the deletion with `{confirming_command(metadata.namespace, metadata.name)}`"
+    confirm = f"confirm the deletion with `{applications.confirming_command(metadata.namespace, metadata.name)}`"
     protected = [resource for resource in status.resources if resource.requires_deletion_confirmation]
     if metadata.deletion_timestamp is not None:
         for condition in status.conditions:

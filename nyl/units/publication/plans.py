@@ -25,10 +25,7 @@ if TYPE_CHECKING:
     from nyl.units.publication.published_tree import CurrentTree
 
 _MAX_LISTED = 100
-_MINOR_CHANGES = {
-    DiffKind.VERSION_LABELS: "the chart's version labels",
-    DiffKind.FORMATTING: "comments or formatting",
-}
+_MINOR_CHANGES = {DiffKind.VERSION_LABELS: "the chart's version labels", DiffKind.FORMATTING: "comments or formatting"}
 
 
 def planned_change(

@@ -20,11 +20,7 @@ from nyl.units.outcomes import Volume
 
 _NAMESPACE = ("", "Namespace")
 _CRD = ("apiextensions.k8s.io", "CustomResourceDefinition")
-_KUBECTL_NAMES = {
-    ("", "PersistentVolumeClaim"): "pvc",
-    ("", "PersistentVolume"): "pv",
-    _CRD: "crd",
-}
+_KUBECTL_NAMES = {("", "PersistentVolumeClaim"): "pvc", ("", "PersistentVolume"): "pv", _CRD: "crd"}
 """The groups and kinds that are always volumes, with their short names."""
 
 

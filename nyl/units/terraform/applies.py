@@ -24,6 +24,7 @@ from nyl.core.text import abridged, enumerated
 from nyl.core.tool_result import ToolResult
 from nyl.units.context import UnitContext
 from nyl.units.outcomes import FailureCategory, ResourceChange
+from nyl.units.terraform import rejected_state
 from nyl.units.terraform.actions import skipped_by_retry
 from nyl.units.terraform.apply_output import ApplyMessages
 from nyl.units.terraform.error import TerraformError
@@ -33,13 +34,6 @@ from nyl.units.terraform.lost_outputs import output_losses, stops_readers
 from nyl.units.terraform.options import lock_options
 from nyl.units.terraform.ownership import claim_new_state
 from nyl.units.terraform.plans import SavedPlan, with_document
-from nyl.units.terraform.rejected_state import (
-    back_up_rejected_state,
-    has_rejected_state,
-    mask_rejected_state,
-    push_rejected_state,
-    unrecorded_resources,
-)
 from nyl.units.terraform.replacements import keeps_resources, routine_types, with_routine
 from nyl.units.terraform.saved_plans import PriorState, outputs_of
 from nyl.units.terraform.sensitive import may_generate_sensitive_values
@@ -191,7 +185,7 @@ def _check_safe_to_retry(
     workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, interruption: TerraformError
 ) -> None:
     """Raise TerraformError if an interrupted apply needs a person. Otherwise, the next run retries it."""
-    if has_rejected_state(workdir):
+    if rejected_state.has_rejected_state(workdir):
         raise _rescue_rejected_state(workdir, plan, messages, interruption) from interruption
     if unfinished := _unfinished_actions(workdir, plan, messages):
         raise _unfinished_actions_error(unfinished, interruption, interrupted=True) from interruption
@@ -199,7 +193,7 @@ def _check_safe_to_retry(
 
 def _apply_failure(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> TerraformError:
     """Return the error for an apply that exited with an error. First push a state that the backend rejected."""
-    if has_rejected_state(workdir) and not push_rejected_state(workdir):
+    if rejected_state.has_rejected_state(workdir) and not rejected_state.push_rejected_state(workdir):
         return _rescue_rejected_state(workdir, plan, messages)
     error = _failed_action_error(workdir, messages)
     if unfinished := _unfinished_actions(workdir, plan, messages):
@@ -251,9 +245,9 @@ def _rescue_rejected_state(
     workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, interruption: TerraformError | None = None
 ) -> TerraformError:
     """Back up the state that the backend rejected, and return the error for it."""
-    mask_rejected_state(workdir)
+    rejected_state.mask_rejected_state(workdir)
     recorded = plan.prior_state.addresses if plan.prior_state else ()
-    resources = list(unrecorded_resources(messages.new_ids, recorded))
+    resources = list(rejected_state.unrecorded_resources(messages.new_ids, recorded))
     message = f"{workdir.binary.program} apply could not write the state to its backend"
     detail = messages.failure_report()
     if messages.backend_error:
@@ -261,7 +255,7 @@ def _rescue_rejected_state(
     if resources:
         message += f"; a retry creates these resources again unless you import them: {enumerated(resources)}"
         detail += "\n  ".join(["\n\nResources to import:", *resources])
-    message += f"; {back_up_rejected_state(workdir)}"
+    message += f"; {rejected_state.back_up_rejected_state(workdir)}"
     if unfinished := _unfinished_actions(workdir, plan, messages):
         message += f"; once the changes are recorded, {skipped_by_retry(unfinished)}"
     if interruption:

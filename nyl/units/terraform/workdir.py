@@ -24,12 +24,7 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
-from nyl.units.commands.steps import (
-    interruption_reason,
-    timeout_advice,
-    warn_about_killed_processes,
-    write_private_json,
-)
+from nyl.units.commands import steps
 from nyl.units.context import UnitContext, filtering_capture
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import FailureCategory, NativeCommand
@@ -163,7 +158,7 @@ class Workdir(Struct, frozen=True, dict=True):
             else:
                 result = start(NativeCommand(argv, self._env_for_direct_call, self.folder))
         if arguments[0] == "apply":  # a provisioner may have left processes running
-            warn_about_killed_processes(self.context, self.binary.program, result)
+            steps.warn_about_killed_processes(self.context, self.binary.program, result)
         return self._check_result(result)
 
     def read(
@@ -256,12 +251,12 @@ class Workdir(Struct, frozen=True, dict=True):
         return [*arguments[:end], *self.var_options, *arguments[end:]]
 
     def _check_result(self, result: ToolResult) -> ToolResult:
-        reason = interruption_reason(self.binary.program, result, self.unit.timeout)
+        reason = steps.interruption_reason(self.binary.program, result, self.unit.timeout)
         if reason is None:
             return result
         if result.start_error is not None and not result.cancelled:
             raise TerraformError(reason, FailureCategory.START)
-        raise TerraformError(reason + timeout_advice(result), interrupted=True)
+        raise TerraformError(reason + steps.timeout_advice(result), interrupted=True)
 
 
 def module_files(folder: Path) -> Iterator[Path]:
@@ -288,7 +283,7 @@ def backend_options(workdir: Workdir, settings: Mapping[str, Any]) -> tuple[str,
     if not settings:
         return ()
     file = workdir.temporary_path("backend.json")
-    write_private_json(file, settings)
+    steps.write_private_json(file, settings)
     return (_backend_file_option(workdir, file),)
 
 
