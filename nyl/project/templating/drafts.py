@@ -40,14 +40,14 @@ class TextOrigin(IntEnum):
 
     DATA        `x`                                  YAML syntax in it is probably accidental.
     COMPUTED    `x | join(',')`, `x | to_yaml`       YAML syntax in it is probably intended.
-    ESCAPED     `x | tojson`, the call of a macro    The template has already quoted, escaped or indented it.
+    YAML        `x | tojson`, the call of a macro    The template has already quoted, escaped or indented it.
 
     `_origin` decides from the expression. When printing, a value that is no string, or is a literal, is not DATA.
     """
 
     DATA = 0
     COMPUTED = 1
-    ESCAPED = 2
+    YAML = 2
 
 
 class Printed(Struct, frozen=True):
@@ -99,7 +99,7 @@ class Printer:
         origin = _string_origin(text, TextOrigin(expression_origin), literals)
         suspects = () if origin is TextOrigin.DATA else self._suspects.found_in(text)
         printed = Printed(value, text, origin, parts=suspects)
-        if origin is TextOrigin.ESCAPED:
+        if origin is TextOrigin.YAML:
             return self._print_escaped(printed, literals)
         return self._print_unescaped(printed)
 
@@ -193,16 +193,16 @@ def _check_native_operands(tree: nodes.Template) -> None:
 
 
 def _assigned_origins(tree: nodes.Template) -> dict[str, TextOrigin]:
-    names = {macro.name: TextOrigin.ESCAPED for macro in tree.find_all(nodes.Macro)}
+    names = {macro.name: TextOrigin.YAML for macro in tree.find_all(nodes.Macro)}
     for node in tree.find_all(nodes.Stmt):
         if isinstance(node, nodes.Assign | nodes.AssignBlock) and isinstance(node.target, nodes.Name | nodes.NSRef):
-            origin = _origin(node.node, names) if isinstance(node, nodes.Assign) else TextOrigin.ESCAPED
+            origin = _origin(node.node, names) if isinstance(node, nodes.Assign) else TextOrigin.YAML
             names[node.target.name] = max(origin, names.get(node.target.name, origin))
     return names
 
 
 def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrigin:
-    """Classify an expression by its syntax: `x` is DATA, `x | join(',')` is COMPUTED, and `x | tojson` is ESCAPED."""
+    """Classify an expression by its syntax: `x` is DATA, `x | join(',')` is COMPUTED, and `x | tojson` is YAML."""
     operands = list(_operands(expression))
     functions = set(map(_called_name, operands))
     variables = [node.name for node in operands if isinstance(node, nodes.Name)]
@@ -210,7 +210,7 @@ def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrig
     maps_escaping_filter = "map" in functions and _ESCAPING_FILTERS.intersection(literals)  # as in `x | map('quote')`
     # `loop(...)` returns the rendered body of a recursive loop.
     if functions & _ESCAPING_FILTERS or "loop" in functions or maps_escaping_filter:
-        return TextOrigin.ESCAPED
+        return TextOrigin.YAML
 
     inherited = max((assigned.get(name, TextOrigin.DATA) for name in variables), default=TextOrigin.DATA)
     has_text_function = bool(functions & {*_TEXT_FILTERS, "joiner", "to_yaml"})
@@ -219,7 +219,7 @@ def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrig
         return inherited
     # A quote or backslash in a literal, as in `x | replace("'", "''")` or `'"a"'`, is the template's own escaping.
     if re.search(r"""['"\\]""", "".join(literals)):
-        return TextOrigin.ESCAPED
+        return TextOrigin.YAML
     return max(inherited, TextOrigin.COMPUTED)
 
 

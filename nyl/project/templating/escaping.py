@@ -15,7 +15,7 @@ Each placeholder has a `Printed` with the value, its text, the `parts` that may 
 
     DATA        `{{ x }}`                 escaped, or a warning, because YAML syntax in it is probably accidental
     COMPUTED    `{{ x | join(', ') }}`    escaped only if YAML would alter it, because YAML syntax may be intended
-    ESCAPED     `{{ x | tojson }}`        left as it is
+    YAML        `{{ x | tojson }}`        left as it is
 
 The value is a `YamlText` after `| to_yaml`, and a `NativeText` after `| native`. *Flow* style is inside `[]` or `{}`.
 """
@@ -103,7 +103,7 @@ class Insertion:
     def _quoted(self, source: str, values: list[Printed]) -> str:
         text = self._fill(source)
         unquoted = _parse_scalar(f"- {source}")
-        if unquoted is not None and all(printed.origin is not TextOrigin.ESCAPED for printed in values):
+        if unquoted is not None and all(printed.origin is not TextOrigin.YAML for printed in values):
             intended = self._fill(unquoted)
             # Keep the author's quotes if YAML reads the intended string from them. Otherwise, quote it again.
             return text if _parse_scalar(f"- {text}") == intended else flow_text(intended)
@@ -120,7 +120,7 @@ class Insertion:
 
         def indented(match: re.Match[str]) -> str:
             printed = self._printed[int(match[1])]
-            if printed.origin is TextOrigin.ESCAPED:
+            if printed.origin is TextOrigin.YAML:
                 return printed.text
             if isinstance(printed.value, YamlText):
                 # If the result of `to_yaml` starts a line, align its other lines with the first.
@@ -160,7 +160,7 @@ class Insertion:
         events = _parse_in_position(text, span, prefix)  # empty if the text is invalid YAML
         parsed_string = _plain_scalar_value(events)  # None unless YAML reads one plain scalar
         self._report_suspects(source, may_be_yaml=parsed_string is None)
-        if any(printed.origin is TextOrigin.ESCAPED for printed in values):
+        if any(printed.origin is TextOrigin.YAML for printed in values):
             return text
         intended = self._fill(_parse_scalar(f"- {source}") or source)
         if parsed_string in (intended, intended.strip()):  # YAML reads the string, as in `web` or `1.10`.

@@ -125,4 +125,4 @@ def _merge_approves_loss(unit: UnitReport) -> bool:
 
 def _alert(text: str) -> Block:
     """Create a block that is among the first to get space if the report exceeds its size limit."""
-    return Block.brief(Rank.URGENT, text, Part.WARNINGS)
+    return Block.brief(Rank.LEAVING, text, Part.WARNINGS)
