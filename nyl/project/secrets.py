@@ -155,7 +155,7 @@ def read_command(argv: Sequence[str], run: RunProgram) -> dict[str, str]:
         output = run(argv, _TIMEOUT_SECONDS)
     except OSError as error:
         raise _program_error(argv[0], error) from None
-    return secret_values(output, f"set it in the output of {argv[0]}")
+    return secret_values(output, f"the output of {argv[0]}")
 
 
 def read_sops(path: Path, run: RunProgram, name: str = "") -> dict[str, str]:

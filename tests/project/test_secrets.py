@@ -93,6 +93,12 @@ def test_a_command_is_run_once_and_only_when_a_secret_is_needed(tmp_path: Path) 
     assert ran == [("pass", "show")]
 
 
+def test_invalid_output_of_a_command_names_the_command(tmp_path):
+    found = provider(tmp_path, SecretsConfig(SecretsProviderKind.COMMAND, command=("pass",)), lambda *_: b"[1]")
+
+    assert "Cannot read secrets: the output of pass must be a single mapping" in refusal(found)
+
+
 def test_sops_decrypts_the_file(tmp_path: Path) -> None:
     (tmp_path / "enc.yaml").write_text("a: ENC[x]\n")
 
