@@ -9,6 +9,7 @@ run to import.
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from itertools import chain
 from typing import Protocol
 
@@ -34,12 +35,11 @@ from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.rules.teardown import TeardownStatus
 from nyl.engine.run.commit_messages import RunDescription, headline, summary, trailers
 from nyl.engine.run.early_end import end_early
-from nyl.engine.run.transaction import ATTEMPTS, Transaction, moved_too_often
+from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.state.leasing.release import Released
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import Hold
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
-from nyl.state.storage.push import StateMoved
 from nyl.units.log_files import UnitLogs
 
 _NO_COMMITS = Landed(desired=None, observed=None)
@@ -119,20 +119,18 @@ class Run(ABC):
         facts = self._resolve(initial_state, executor)
         scheduler = self._scheduler(session, facts)
         self._outcome = scheduler.outcome
-        for _ in range(ATTEMPTS):
-            state = session.snapshot  # After a conflict, the session has read the state again.
-            if state is not initial_state:
+
+        def run_units(state: StateSnapshot) -> RunConclusion:
+            if state is not initial_state:  # After a conflict, the session has read the state again.
                 self._rebase(state)
             self._execute(scheduler, executor)
             for agenda in self._teardowns():
                 scheduler.run(agenda)
-            conclusion = self._conclude()
-            try:
-                return self._commit(session, facts, executor, conclusion)
-            except StateMoved:
-                continue
-        error = moved_too_often(session.snapshot.environment, ATTEMPTS)
-        return self._end_early(session, conclusion, error)
+            return self._conclude()
+
+        # This calls `run_units` and commits its conclusion. It repeats both after a conflict, and finally gives up.
+        commit = partial(self._commit, session, facts, executor)
+        return decide_and_write(session, decide=run_units, write=commit, give_up=partial(self._end_early, session))
 
     def _execute(self, scheduler: Scheduler, executor: UnitExecutor) -> None:
         """Execute the ready units in parallel, and then the consumers that they unblock, until no unit is ready."""

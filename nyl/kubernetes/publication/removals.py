@@ -47,7 +47,7 @@ def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
     for application in old.applications.values():
         is_removed = application.file not in new.paths
         if is_removed and application.cascades and old.delete_hooks(application):
-            # A path's `owner` is the Application that syncs its directory. Such a path now belongs to the new tree.
+            # If an Application of the new tree syncs a path's directory, the path now belongs to that tree.
             outliving.update(path for path in old.contents[application].values() if not new.application_syncing(path))
     return outliving
 
