@@ -1,7 +1,7 @@
 """Define the inputs of a step of nyl's GitHub Action. `input_parsing.py` reads and checks their values.
 
-Every step has a *command*, such as `plan`. Some also have an *operation*, such as `hold` or `rollback`, which a person
-has chosen in the form that starts the `nyl-operate` workflow.
+Every step has a *command*, such as `command: plan`. A step can also have an *operation*, such as `hold` or `rollback`,
+which a person has chosen when starting the `nyl-operate` workflow. `action.yml` describes each input in full.
 """
 
 from dataclasses import dataclass, field
@@ -71,9 +71,9 @@ class CommentObjection(NamedTuple):
 class ActionInputs:
     """A step's parsed inputs, such as `plan_file` for the input `plan-file`."""
 
-    # The fields up to `reason` are released, so their names and order are fixed.
+    # Earlier releases published the fields up to `reason`, so their names and order must not change.
     operation: Command
-    """The step's command, under its released name. Read it as `command`. The operation is in `operation_name`."""
+    """The step's command, despite this name. Use the property `command`. The operation is in `operation_name`."""
     environments: tuple[str, ...] = ()
     selectors: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -91,7 +91,7 @@ class ActionInputs:
     preview: bool = True
     """Whether a plan includes provisional plans, as with `nyl plan --preview`."""
     compare: bool = False
-    """Whether to compare a plan with that of the merged pull request."""
+    """Whether to compare a plan with the plan in the merged pull request's comment."""
     plan_file: str = ""
     approve_plan: bool = False
     stages: tuple[str, ...] = ()
@@ -110,16 +110,16 @@ class ActionInputs:
     pipelines: tuple[str, ...] = ()
     """The entries of `github.pipelines` in nyl.toml to deploy. Each is a group of environments, such as one team's."""
 
-    # For `wait`, `plan` and `reconcile`, which deploy those environments.
+    # For `wait`, `plan` and `reconcile`, which deploy the chosen environments.
     run_stages: tuple[tuple[str, ...], ...] = ()
     """The stages that this workflow run deploys, such as `[["staging"], ["prod"]]`."""
     plan_stages: tuple[tuple[str, ...], ...] | None = None
     """The stages that one `plan` step plans in advance, before the first stage starts."""
     require_stages_for: str = ""
-    """A unit, or `*`. If it has changed, `wait` fails unless the earlier stages have deployed this commit."""
+    """A unit, or `*` for all. `wait` fails if the unit has changed and an earlier stage has not deployed the commit."""
     wait_for_runs: timedelta | None = None
     wait_if_newest: timedelta | None = None
-    """A longer `wait_for_runs`, which applies while the run's commit is the newest on its branch."""
+    """Like `wait_for_runs`, a limit on waiting for the lease. This longer one applies to the branch's newest commit."""
     skip_superseded: bool = False
     """Whether to end with a notice instead of an error if a newer commit supersedes the run."""
     plan_only: bool = False
@@ -130,7 +130,7 @@ class ActionInputs:
     approve_workflow: str = ""
     """The workflow that reports link to for approvals, such as `nyl-approve.yml`."""
     omitted_pipelines: str = ""
-    """A line of Markdown for the comment, which names the pipelines that `select-pipelines` left out."""
+    """A note in Markdown about the pipelines that `select-pipelines` left out. `reconcile` adds it to its comment."""
 
     # For an operation.
     operation_name: str = ""
@@ -144,7 +144,7 @@ class ActionInputs:
     preview_label: str = ""
     """The label that a pull request needs to keep its preview."""
     issue: bool = False
-    """Whether `verify` keeps its findings in a GitHub issue."""
+    """Whether `verify` reports drift in a GitHub issue."""
 
     # These are not inputs. The step sets them before it runs its command.
     is_reviewed: bool = False

@@ -1,14 +1,11 @@
 """Keep the jobs of different commits from undoing each other's deployments.
 
-Suppose that commit B is merged while the job for commit A is still running. A job calls these in order:
+Suppose that commit B is merged while the job for commit A is still running. A job calls these functions in order:
 
-| Function | Case | Result |
-| --- | --- | --- |
-| `wait_for_runs` | A's reconcile holds the lease | B's job waits before it plans |
-| `check_branch` | The default branch gave the environment another source | The job fails |
-| `moved_branch_reason` | The environment follows the branch, whose tip is now B | A's job skips its reconcile |
-| `moved_branch_reason` | B has changed the environment's `source` | A's job skips its reconcile |
-| `superseded_reason` | A's command stopped with NYL-SOURCE-SUPERSEDED | A's job leaves the deployment to B's |
+1. `wait_for_runs` makes B's job wait, before it plans, until A's reconcile has released the lease.
+2. `check_branch` fails a job whose branch no longer deploys the environment.
+3. `moved_branch_reason` makes A's job skip a reconcile that B has made unsafe to start.
+4. `superseded_reason` lets A's job pass if its command stopped with NYL-SOURCE-SUPERSEDED. B's job deploys instead.
 
 An environment *follows* a branch if its `source.revision` names that branch. It then deploys the branch's tip.
 """
@@ -44,13 +41,13 @@ _LONGEST_POLL_SECONDS = 15.0
 def wait_for_runs(
     environment: str, limit: timedelta, process: Surroundings, *, limit_if_newest: timedelta | None = None
 ) -> bool:
-    """Wait until no run holds the environment's lease. Return whether the environment was never initialized.
+    """Wait until no run holds the lease, and return False. Return True immediately for a never-initialized environment.
 
-    Suppose that B reverts A. A's run records its results only when it ends. A plan of B before then finds nothing to
-    do, so A would stay deployed. If A's run starts only after this wait, it finds B on the branch and stops.
+    Suppose that B reverts A. A's run records its results only when it ends. If B were planned before then, the plan
+    would be empty, and A would stay deployed. If A's run starts only after this wait, it finds B and stops.
 
-    Raises state errors, and NYL-LEASE-HELD after `limit`. The job of the branch's newest commit waits longer, until
-    `limit_if_newest`, because it also deploys the older commits.
+    Raises state errors, and NYL-LEASE-HELD after `limit`. An older commit's job can give up, because the newest commit
+    includes its changes. The newest commit's job has no such successor, so it waits longer, until `limit_if_newest`.
     """
     store = state_of(open_workspace(process), environment)
     clock = process.clock
@@ -123,15 +120,12 @@ def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
 
 
 def moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str | None:
-    """Return why the job must not deploy an environment that sets `source.revision`, now that its branch has moved.
-
-    Raises NylError if the project or the branch cannot be read.
-    """
+    """Return why the job must not deploy now that its branch has moved, or None. Raises NylError if a read fails."""
     context = ActionsContext.from_environ(process.environ)
     if context is None:
         return None
     branch = context.ref.removeprefix(_BRANCH_PREFIX)
-    # An environment that follows the branch would run from B, which has not passed the earlier stages of A's run.
+    # An environment that follows the branch would deploy B, although the earlier stages have only tested A.
     following = _environments_following_branch(inputs, context, process)
     if following and _has_other_tip(context, process):
         return f"{enumerated(following)} would run from the tip of {branch}."
@@ -152,12 +146,12 @@ def moved_branch_reason_if_readable(inputs: ActionInputs, process: Surroundings)
 def superseded_reason(
     step_command: Command, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
 ) -> str | None:
-    """Return why the step's command left its work to a newer commit, or None if it did not or also failed."""
+    """Return the message of NYL-SOURCE-SUPERSEDED if the step can leave its work to a newer commit's job, or None."""
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
     is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
-    # A command that leaves only some units to a newer commit exits as waiting. A reconcile has deployed the others.
-    # After a plan, they still have to be deployed. Returning a reason would make the workflow skip that reconcile, so
-    # frequent merges could prevent every deployment.
+    # If a newer commit supersedes only some units, the command exits as waiting. That counts only for a reconcile,
+    # which has already deployed the remaining units. If it counted for a plan, the workflow would skip the reconcile,
+    # and frequent merges could prevent every deployment.
     may_be_superseded_in_part = exit is Exit.WAITING and step_command is Command.RECONCILE and not errors
     if is_superseded:
         causes = errors
@@ -165,7 +159,7 @@ def superseded_reason(
         causes = [diagnostic for diagnostic in diagnostics if diagnostic.code is Code.SOURCE_SUPERSEDED]
     else:
         return None
-    # After a force push, this job's commit can be the tip although a newer one is deployed. No newer run follows then.
+    # If the job's commit is still the tip, as after a force push, return None, because no newer job will deploy.
     return causes[0].message if causes and _is_known_to_have_other_tip(process) else None
 
 
@@ -174,7 +168,7 @@ def _environments_following_branch(inputs: ActionInputs, context: ActionsContext
     try:
         environments = open_workspace(process).worktree.environments
     except NylError:
-        return []  # the command reports it
+        return []  # the step's command reports the invalid project
     branch = context.ref.removeprefix(_BRANCH_PREFIX)
     return [
         name
@@ -187,22 +181,25 @@ def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext,
     """Return the step's environments that set `source.revision`, and have another `source` at the branch's tip."""
     workspace = open_workspace(process)
     sources = {name: each.source for name, each in workspace.worktree.declared.items() if name in inputs.environments}
-    # The engine itself checks an environment that sets `source.commit`.
+    # Skip an environment that sets `source.commit`, because `nyl reconcile` makes this check for it.
     revision_sources = {name: source for name, source in sources.items() if source.revision and not source.commit}
     if not revision_sources or not context.ref.startswith(_BRANCH_PREFIX):
         return []
     try:
-        tips = SourceRemote(workspace).tips(context.ref).values()
+        tips = SourceRemote(workspace).tips(context.ref).values()  # one tip, or none if the branch was deleted
     except NylError:
         if all(_deploys_without_remote(workspace, workspace.worktree.declared[name]) for name in revision_sources):
-            return []  # The job may never have credentials for the project's repository.
+            return []  # Such a job can lack credentials for the project's remote on purpose.
         raise
     at_new_tip = (each for tip in tips if tip != context.sha for each in workspace.environments_at(tip))
     return [each.name for each in at_new_tip if each.name in revision_sources and each.source != sources[each.name]]
 
 
 def _deploys_without_remote(workspace: Workspace, environment: Environment) -> bool:
-    """Return whether a reconcile needs the project's remote for neither its commit, protected refs nor state."""
+    """Return whether a reconcile can run without contacting the project's remote.
+
+    That requires a commit ID that is in the clone, `allow_unprotected_source`, and a separate state repository.
+    """
     revision = environment.source.revision
     is_local_commit_id = revision is not None and workspace.objects.resolve(revision) == revision
     return is_local_commit_id and environment.allow_unprotected_source and environment.state.repository is not None

@@ -32,10 +32,10 @@ from nyl.github.actions import workflow_command
 def run_command_step(inputs: ActionInputs, directory: Path, process: Surroundings) -> Exit:
     """Run the step's command, with its report files in `directory`, and return the step's exit code."""
     try:
-        is_new_environment = _wait_and_detect_new_environment(inputs, process)
+        is_new_environment = _wait_and_detect_missing_state(inputs, process)
     except NylError as error:
-        # `publish_failed_wait` comments that the change was not deployed. A pull request's plan deploys nothing anyway,
-        # and that comment would replace the one with the previous plan.
+        # `publish_failed_wait` comments that the change was not deployed. Skip that for a pull request's plan, which
+        # deploys nothing, because the comment would replace the previous plan.
         if inputs.command is Command.PLAN and event_pull_request(process.environ) is not None:
             raise
         return publish_failed_wait(inputs, error, process)
@@ -51,9 +51,9 @@ def run_command_step(inputs: ActionInputs, directory: Path, process: Surrounding
     return final_exit_code(inputs, files, exit_code)
 
 
-def _wait_and_detect_new_environment(inputs: ActionInputs, process: Surroundings) -> bool:
-    """Wait until the lease is free, if `wait-for-runs` is set. Return whether the wait found a new environment."""
-    if not inputs.wait_for_runs:
+def _wait_and_detect_missing_state(inputs: ActionInputs, process: Surroundings) -> bool:
+    """Wait for the environment's lease. Return True if reading the lease shows that no state was ever created."""
+    if not inputs.wait_for_runs:  # This input and `wait_if_newest` are time limits, such as `30m`.
         return False
     from nyl.action.stages.newer_commits import wait_for_runs
 
@@ -77,8 +77,9 @@ def _run_and_publish(
         return publish(inputs, files, exit_code, process)
     if yields_to_newer_commit:
         return _publish_superseded(inputs, files, process)
-    # The workflow that deploys merges sets `skip-superseded`. If a merge adds an environment, which has no state yet,
-    # that workflow publishes an empty plan instead of failing, so that the later stages can start.
+    # Only a plan can have both `wait-for-runs` and `skip-superseded`, as in the workflow that deploys merges.
+    # If this merge adds the environment, publish an empty plan instead of failing, so that the later stages can start.
+    # Otherwise, `skipped_plan` returns None, and the real plan reports the missing state.
     if is_new_environment and inputs.skip_superseded:
         from nyl.action.plans.skipped_plans import skipped_plan
 
@@ -89,15 +90,15 @@ def _run_and_publish(
 
 
 def _publish_superseded(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
-    """Publish a notice that a newer commit will deploy. `publish` gives it in place of an error without a report."""
+    """Publish a notice that a newer commit will deploy, and let the step pass."""
+    # The command has not run, so pass ERROR. `publish` finds the newer commit itself, and then returns OK.
     return publish(inputs, files, Exit.ERROR, process)
 
 
 def _must_yield_to_newer_commit(inputs: ActionInputs, process: Surroundings) -> bool:
     """Return whether a reconcile must not start, because the job's branch has a newer commit.
 
-    Raises NYL-REMOTE-UNAVAILABLE if the branch cannot be read, because deploying anyway is unsafe: this commit may set
-    `source.revision` to the tag `v2`, which a newer commit has reverted.
+    Raises NYL-REMOTE-UNAVAILABLE if the branch cannot be read, because the job could then deploy a reverted change.
     """
     # A plan changes nothing, so it always starts. `publish` looks for a newer commit afterwards.
     if not (inputs.skip_superseded and inputs.command is Command.RECONCILE):
@@ -109,7 +110,7 @@ def _must_yield_to_newer_commit(inputs: ActionInputs, process: Surroundings) -> 
     except NylError as error:
         if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
             raise
-        return False  # An invalid newer commit supersedes nothing, and the reconcile reports an invalid project.
+        return False  # If the newer commit is invalid, deploy this one. If this one is, the reconcile reports that.
 
 
 def run_with_reports(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:

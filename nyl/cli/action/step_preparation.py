@@ -1,14 +1,10 @@
 """Check that a step of the Action may start, and complete its inputs.
 
-| Input | Effect |
-| --- | --- |
-| `require-stages-for: db` | Fails if `db` has changed, and an earlier stage has not deployed this commit |
-| `skip-superseded` | Fails, and does not skip, if the default branch gave the environment another source branch |
-| `skip-environments`, `require-environment` | Fails for an unknown name, or if another branch must deploy it |
-| `require-review` | Limits the reconcile's destructive changes to those that a person has reviewed |
-| `on-pause: stop` | Stops the reconcile at a pause, unless a person has approved a plan that showed it |
-| `on-pause: resume` | Like `stop`, but needs no approval in the first attempt of a workflow run |
-| `approve-plan` | Adds the plan file's digests to `inputs.approve` |
+For example, a `reconcile` step has `plan-file: plan.json` and `approve-plan: true`. `check_and_complete` does this:
+
+1. Fail if the step would deploy from the wrong branch, or before an earlier stage.
+2. Add the restrictions that the inputs `require-review` and `on-pause` request. This step has neither.
+3. Copy the change digests from `plan.json` to `inputs.approve`, so that the reconcile may apply those changes.
 
 The step then runs nyl in this process. That *nested command* reads further settings from `os.environ`.
 """
@@ -29,8 +25,8 @@ from nyl.github.context import ActionsContext, PullRequest
 from nyl.project.github_settings import GitHubSettings
 
 COPIED_DIGESTS = "NYL_COPIED_DIGESTS"
-"""Lists the units whose approved digest was copied from a plan file. A digest that a person has entered also waives
-the unit's failed `approval` policies, but a copied digest does not."""
+"""The variable that lists the units whose digest was copied from a plan file. A digest that a person enters also waives
+the unit's failed policies, if their enforcement is `approval`. A copied digest must not waive them."""
 
 
 def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundings) -> ActionInputs:
@@ -43,15 +39,16 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
     if inputs.require_review:
         from nyl.cli.action.review import with_review
 
-        # Sets `is_reviewed` if a reviewer approved the run. Otherwise, it writes the changes that a person has seen,
-        # for example in a plan comment, to `shown.json`. The reconcile may destroy only those.
+        # If a reviewer approved the run, `with_review` sets `is_reviewed`. Otherwise, the reconcile may destroy only
+        # what a person has seen, for example in a plan comment. `with_review` lists those changes in `shown.json`.
         inputs = with_review(inputs, directory / "shown.json", process)
     if inputs.command is Command.RECONCILE and inputs.on_pause is not OnPause.WARN:
         from nyl.cli.action.pauses import with_pause_limit
 
+        # If a rollback has paused the environment, the reconcile stops, unless a person has chosen to resume.
         inputs = with_pause_limit(inputs, process)
-    # Copy the plan file's digests to `inputs.approve` last. Otherwise, `with_review` would take them for digests that a
-    # person has entered after reading the plan.
+    # A reviewer's approval also covers the plan file. Copy its digests last, because `with_review` treats the digests
+    # in `inputs.approve` as entered by a person.
     if inputs.approve_plan or (inputs.is_reviewed and inputs.plan_file):
         inputs = _approve_plan_file(inputs, process)
     return inputs
@@ -63,13 +60,13 @@ def _check_stages(inputs: ActionInputs, process: Surroundings) -> None:
         from nyl.action.stages.stage_facts import check_earlier_stages
         from nyl.cli.action.pauses import reapplied_commit
 
-        # A unit that runs again from a rollback's or a hotfix's commit deploys no new change, so it needs no check.
+        # If the unit only runs again from an already deployed rollback or hotfix, there is no new change to check.
         if unit == "*" or reapplied_commit(inputs, unit, process) is None:
             check_earlier_stages(inputs.environments[0], unit, process)
     if inputs.skip_superseded:
         from nyl.action.stages.newer_commits import check_branch
 
-        check_branch(inputs, process)
+        check_branch(inputs, process)  # Fails if the job's branch no longer deploys the environment.
     if inputs.skip_environments or inputs.require_environment:
         from nyl.action.stages.stage_facts import check_skipped_and_required
 
@@ -100,7 +97,7 @@ def _withheld_variables(inputs: ActionInputs, process: Surroundings) -> list[str
     if not unset:
         return []
     settings = github_settings(process)
-    # `unset` includes the variables of other environments, so keep those that nyl.toml lists for this step's.
+    # `unset` includes other environments' variables. Keep those that nyl.toml lists for this step's environments.
     expected = set(settings.passed())  # those that all environments share
     for environment in inputs.environments:
         expected.update(settings.passed(environment))

@@ -7,6 +7,10 @@ applies a module in one environment. They share the *pattern* `envs/*/app`, and 
    file `units/app.yaml`. That file describes both environments, but enables only `dev`.
 2. `nyl discover -e prod` later finds that unit. `extension_drafts` returns a draft that *extends* it, by adding `prod`
    to its `enabled` line.
+
+An environment can select its units by label, such as `team: web`. `placement_in` returns a deployment's environments
+and the labels that they require. If a deployment's environment is None, it goes to the project's only environment, or
+to all environments without a selector.
 """
 
 import os
@@ -30,7 +34,7 @@ from nyl.units.terraform.layouts.deployments import RootDeployment
 from nyl.units.terraform.layouts.inference import naming_paths_by_pattern
 
 _PLACEHOLDER_NAME = "_"
-"""Stands in for the unit names in `directory_for`, because they are chosen only once the directory is known."""
+"""Stands in for the unit names in `directory_for`, because the names can be chosen only once the directory is known."""
 
 
 class UnitDraft(Struct, frozen=True):
@@ -88,24 +92,25 @@ def extension_drafts(
 ) -> list[UnitDraft]:
     """Draft an extension for each requested deployment whose unit exists, but is disabled in its environment.
 
-    Only an environment that this command creates, or that -e names, is added to a unit. `existing` has one entry per
-    unit and environment.
+    Only an environment that this command creates, or that -e names, is added to a unit.
     """
     drafts = []
     deployment_counts = Counter((each.directory, each.environment) for each in requested)
     for deployment in (each for each in requested if each.environment in new_or_named_environments):
-        units = [unit for unit in existing if unit.directory == deployment.directory]
-        if _has_assumed_environment(deployment) and any(unit.enabled for unit in units):
-            continue  # the user has already chosen its environment
+        units = [unit for unit in existing if unit.directory == deployment.directory]  # one per unit and environment
+        # If nyl has only guessed the environment, and the module already runs in one, keep the user's choice.
+        if _has_guessed_environment(deployment) and any(unit.enabled for unit in units):
+            continue
+        # A unit `is_selected` if its labels match the environment's selector, even if its `enabled` line excludes it.
         candidates = [unit for unit in units if unit.environment == deployment.environment and unit.is_selected]
         is_unambiguous = len(candidates) == 1 and deployment_counts[deployment.directory, deployment.environment] == 1
         if not is_unambiguous:  # nyl cannot tell which unit belongs to which deployment
             continue
         (unit,) = candidates
-        # Only an `enabled` line in the form that this command writes can be extended.
+        # nyl can edit only an `enabled` line that it has generated, which lists the environments by name.
         if not unit.enabled and enabled_environments(read_text(tree, unit.file)):
-            target = placement_in(project, deployment.environment)
-            drafts.append(UnitDraft(deployment, unit.name, unit.kind, unit.file, target, extends=unit))
+            placement = placement_in(project, deployment.environment)
+            drafts.append(UnitDraft(deployment, unit.name, unit.kind, unit.file, placement, extends=unit))
     return drafts
 
 
@@ -118,33 +123,34 @@ def _drafts_of_pattern(
     assumed_kind: str,
 ) -> Iterator[UnitDraft]:
     """Draft the units for a pattern's deployments, `group`, in one file if a single unit can describe them all."""
-    targets = [placement_in(project, each.environment) for each in group]
-    shared_labels = common_labels(targets)  # None if the environments' selectors conflict
+    placements = [placement_in(project, each.environment) for each in group]
+    shared_labels = common_labels(placements)  # None if the environments' selectors conflict
     kinds = {each.kind for each in group if each.kind} or {assumed_kind}
     if shared_labels is not None and len(kinds) == 1:
         # One file, such as `app.yaml`, which also describes the deployments that were not requested.
         (kind,) = kinds
         file = _unit_file(folder, name)
-        for deployment, target in zip(group, targets, strict=True):
+        for deployment, placement in zip(group, placements, strict=True):
             is_requested = deployment.environment in requested_environments
-            yield UnitDraft(deployment, name, kind, file, replace(target, labels=shared_labels), is_requested)
+            yield UnitDraft(deployment, name, kind, file, replace(placement, labels=shared_labels), is_requested)
         return
 
-    # A file per requested deployment, such as `app-prod.yaml`. Its unit is still named `app`, if that is unambiguous.
-    is_name_ambiguous = _is_more_than_one_selected(project, targets)
-    for deployment, target in zip(group, targets, strict=True):
+    # One file per requested deployment, such as `app-prod.yaml`. Each unit is still named `app`, unless an environment
+    # would select several of them.
+    is_name_ambiguous = _is_more_than_one_selected(project, placements)
+    for deployment, placement in zip(group, placements, strict=True):
         if deployment.environment in requested_environments:
             # A name has at most 63 characters: two parts of 31, and a dash.
             long_name = f"{name[:31].rstrip('-')}-{str(deployment.environment)[:31].rstrip('-')}"
             unit_name = long_name if is_name_ambiguous else name
             kind = deployment.kind or assumed_kind
-            yield UnitDraft(deployment, unit_name, kind, _unit_file(folder, long_name), target)
+            yield UnitDraft(deployment, unit_name, kind, _unit_file(folder, long_name), placement)
 
 
-def _is_more_than_one_selected(project: Project, targets: Sequence[TargetEnvironments]) -> bool:
-    """Return whether any environment would select several units, if each unit had the labels of one of `targets`."""
+def _is_more_than_one_selected(project: Project, placements: Sequence[TargetEnvironments]) -> bool:
+    """Return whether any environment would select several units, if each unit had the labels of one of `placements`."""
     environments = project.environments.values()
-    return any(sum(environment.selects(each.labels) for each in targets) > 1 for environment in environments)
+    return any(sum(environment.selects(each.labels) for each in placements) > 1 for environment in environments)
 
 
 def _names_by_pattern(
@@ -152,28 +158,28 @@ def _names_by_pattern(
     without_unit_by_pattern: Mapping[str, Sequence[RootDeployment]],
     is_taken: Callable[[str], bool],
 ) -> dict[str, str]:
-    """Name the unit of each pattern, after the end of its path. A name that is taken gets a suffix."""
-    path_of = naming_paths_by_pattern(deployments)  # such as {"envs/*/cache": "cache"}
-    name_of_path = unit_names(path_of.values(), is_taken)  # adds a hash to a taken name
-    names = {pattern: name_of_path[path] for pattern, path in path_of.items()}
+    """Name the unit of each pattern, such as `cache`. If that name is taken, use `cache-prod` or `cache-<hash>`."""
+    path_by_pattern = naming_paths_by_pattern(deployments)  # such as {"envs/*/cache": "cache"}
+    free_name_by_path = unit_names(path_by_pattern.values(), is_taken)  # `cache`, or else `cache-<hash>`
+    name_by_pattern = {pattern: free_name_by_path[path] for pattern, path in path_by_pattern.items()}
 
     # Suppose that `envs/dev/cache` already has the unit `cache`, and is then copied to `envs/prod/cache`. Name the copy
     # after its environments, as `cache-prod`, instead of with a hash.
-    preferred_names = unit_names(path_of.values(), lambda _: False)  # by path, as if no name were taken
+    preferred_name_by_path = unit_names(path_by_pattern.values(), lambda _: False)  # `cache`, even if that is taken
     deployment_counts = Counter(each.pattern for each in deployments)
     for pattern, group in without_unit_by_pattern.items():
-        preferred = preferred_names[path_of[pattern]]
+        preferred = preferred_name_by_path[path_by_pattern[pattern]]
         some_have_unit = len(group) < deployment_counts[pattern]
         if some_have_unit and is_taken(preferred):
             name = "-".join([preferred, *sorted(each.environment for each in group if each.environment)])
-            if is_name(name) and not is_taken(name) and name not in names.values():
-                names[pattern] = name
-    return names
+            if is_name(name) and not is_taken(name) and name not in name_by_pattern.values():
+                name_by_pattern[pattern] = name
+    return name_by_pattern
 
 
-def _has_assumed_environment(deployment: RootDeployment) -> bool:
-    """Return whether nyl has only assumed a deployment's environment, because no name in the repository shows it."""
-    # `shop/app` appears to be production if it is next to `shop-staging/app`.
+def _has_guessed_environment(deployment: RootDeployment) -> bool:
+    """Return whether nyl has only guessed a deployment's environment, because no name in the repository shows it."""
+    # If `shop/app` is next to `shop-staging/app`, nyl guesses that `shop` is the `production_directory`.
     appears_to_be_production = deployment.production_directory is not None
     # `evidence` is what an environment was inferred from, such as file names.
     fell_back_to_default = deployment.environment == DEFAULT and not deployment.evidence

@@ -1,12 +1,12 @@
 """Generate the specs of the units that `nyl discover` proposes, and drop those that do not load.
 
 Suppose that a repository applies the Terraform root modules `envs/dev/app` in `dev` and `envs/prod/app` in `prod`.
-Each of these is a *deployment*. `build_proposal` gives each a `draft`, with a name and a file, and a `unit`, with a
-spec. Both directories match the pattern `envs/*/app`, so both drafts get the name `app` and the file `units/app.yaml`,
-in which the two specs are later merged.
+Each of these is a *deployment*, and `build_proposal` gives it a pair. The pair's `draft` has the name `app` and the
+file `units/app.yaml`. Its `unit` has the spec for that one deployment. The specs of one file are merged later.
 
-With `-e prod`, only the second deployment is *requested*. If `app` already exists and is disabled in `prod`, that draft
-`extends` it. A module such as `network`, whose path and files name no environment, can have the environment None.
+With `-e prod`, only the second deployment is *requested*. The file still describes both, so that a later command can
+*extend* the unit to `dev` just by enabling it there. Without -e, a deployment's environment is None if no module
+suggests one. Such a deployment can run in several environments, which are the keys of `unit.instances`.
 
 `validate_proposal` then loads the project with the new files in memory. A problem in a unit that loads becomes a
 *review*: a comment in the unit's file for a person to check. Some reviews disable the unit.
@@ -65,12 +65,13 @@ class DiscoveryProposal(Struct, frozen=True, dict=True):
     """The units and environments that the command would write."""
 
     unlinked: Sequence[DraftWithUnit]
-    """The units before their dependencies on each other are found."""
+    """The pair of each deployment, without the dependencies between units, which the property `units` adds."""
     environment_files: Mapping[str, Edit]
     """The file of each new environment, by name. It is written only if a generated unit needs it."""
     existing_states: Sequence[TerraformStateOwner]
     """The locations of the existing units' Terraform states, which a new unit may read."""
     directories_with_unit: Collection[str]
+    """The modules that already have a unit in the project."""
     assumed_kind: str
     """The kind of a unit whose module does not identify the tool."""
     failures: Mapping[str, AdoptionProblem]
@@ -89,7 +90,7 @@ class DiscoveryProposal(Struct, frozen=True, dict=True):
 
     @property
     def files(self) -> dict[str, list[DraftWithUnit]]:
-        """The files that have a requested deployment. Each maps to a draft and a unit per deployment."""
+        """The pairs of each file to write. A file is written only if one of its deployments is requested."""
         files: dict[str, list[DraftWithUnit]] = defaultdict(list)
         for draft, unit in self.units:
             # An existing unit is not extended to an environment in which a review would disable it.
@@ -99,9 +100,9 @@ class DiscoveryProposal(Struct, frozen=True, dict=True):
 
     @property
     def environments(self) -> list[str]:
-        """The environments that the files enable, or would enable after a review."""
+        """The environments of the requested deployments in `files`, even if a review disables their units."""
         units = (unit for group in self.files.values() for draft, unit in group if draft.is_requested)
-        return sorted({environment for unit in units for environment in unit.instances})  # keyed by environment
+        return sorted({environment for unit in units for environment in unit.instances})
 
 
 def build_proposal(
@@ -120,10 +121,10 @@ def build_proposal(
     assumed_kind = fallback_kind(kinds.values(), workspace.environ, "OpenTofu" if modules.terragrunt else "Terraform")
 
     requested = _requested_deployments(request, modules, deployments)
-    # An existing unit is extended only to a new environment, or to the one in -e.
-    extensible: set[str | None] = set(environment_files)
-    extensible.add(request.environment)  # Without -e, this admits the deployments whose environment is None.
-    extensions = extension_drafts(modules.tree, project, requested, existing, extensible)
+    new_or_named_environments: set[str | None] = set(environment_files)
+    new_or_named_environments.add(request.environment)  # the value of -e, or None
+    extensions = extension_drafts(modules.tree, project, requested, existing, new_or_named_environments)
+    # --kind overrides a kind that was inferred with the deployment, which overrides the kind in the module's files.
     without_unit = [
         replace(each, kind=request.kind or each.kind or kinds[each.directory])
         for each in deployments
@@ -149,9 +150,9 @@ def validate_proposal(
     """Drop the files that do not load, and add the results of `nyl validate` to the reviews of the others.
 
     `edits_of` returns the files that the command would write for a proposal. Raises NylError if an existing unit does
-    not render. nyl then cannot tell which module it deploys, and could generate a second unit for that module.
+    not render, because that unit's module is then unknown and could get a second unit.
     """
-    # Load the project with the new files. After an error, drop the files that it points to, and try again.
+    # Load the project with the new files. If some of them are invalid, drop those and try again.
     while True:
         try:
             project = workspace.project_of(EditedTree(workspace.worktree_files, *edits_of(proposal)))
@@ -217,8 +218,8 @@ def _generate_unit(
     # `atlantis.yaml` can require other modules to run first.
     after = []
     for producer in prerequisites(deployment, deployments):
-        prefix = "" if producer.environment == deployment.environment else f"{producer.environment}/"
-        after.append(prefix + names.of(producer, consumer=unit))
+        environment_prefix = "" if producer.environment == deployment.environment else f"{producer.environment}/"
+        after.append(environment_prefix + names.of(producer, consumer=unit))
     unit = replace(unit, after=tuple(dict.fromkeys(after)), is_requested=draft.is_requested)
     return with_reviews(unit, _review_extension(draft, unit, proposer.project))
 

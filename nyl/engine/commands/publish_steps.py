@@ -5,7 +5,7 @@ refs, for the next reconcile to import. A unit with both a local and a remote re
 was rolled back locally, in a clone that is behind `main`. `remaining_steps` then advises:
 
 1. Update the checkout (`_sync_commands`): `git pull --rebase --autostash origin main`.
-2. If a later local reconcile had no --source, revert the broken release on `main` (`revert_step`).
+2. Revert the broken release on `main`, if step 4 would otherwise deploy it again (`revert_step`).
 3. Allow each conflict to run again, with `nyl recover --retry`.
 4. Deploy (`all_reconciles`): `nyl reconcile -e prod --source 2848f2ce93ff --no-destroy --unit web`.
 
@@ -59,13 +59,12 @@ class LocalRunImport(Struct, frozen=True):
     def revert_step(self) -> str:
         """The advice to revert a broken release in the environment's source, or "" if that is not needed.
 
-        Suppose that the user rolled v2 back with --source, and then deployed a local fix without --source. The advice
-        ends with a plain reconcile, which would deploy v2 from `main` again. So it first says "merge a fix or a revert
-        of any release that you rolled back".
+        Suppose that the user rolled v2 back with --source, and then deployed a local fix without --source. The last
+        step is then a plain reconcile, which would deploy v2 from `main` again unless v2 is reverted there.
         """
         if not stopped_using_source_option(self.runs):
             return ""
-        deliver_fix = source_step(self.source)  # "merge a fix or a revert", or "promote …" or "pin …"
+        deliver_fix = source_step(self.source)  # such as "merge a fix or a revert"
         return f"{deliver_fix} of any release that you rolled back (or the next step deploys it again)"
 
     @property
@@ -109,7 +108,7 @@ def remaining_steps(
     git_commands = _sync_commands(workspace, must_keep_commit_ids=must_keep_commit_ids)
     log_command = _log_command(workspace, selected.remote_store, backup_ref)
     warnings: list[Diagnostic] = []
-    # `git_commands` leave HEAD on the remote. Without them, as with a detached HEAD, a source commit may be missing.
+    # If there are `git_commands`, they leave HEAD pushed. Otherwise, warn about the source commits that need a push.
     if not git_commands:
         warnings += missing_source_warnings(workspace, selected.remote_store, selected.diverged.local_commits)
     for name, run_import in imports.items():
@@ -146,6 +145,8 @@ def missing_source_warnings(
             Code.SOURCE_UNREACHABLE,
             f"local runs of {store.refs.environment} used commit {commit}, which is not on any branch of "
             f"{remote.description}; other clones need it to tear down the units",
+            # The fix covers two cases. If the commit should stay deployed, it must be merged, or the next deployment
+            # undoes it. If a release was rolled back, it must be reverted, or deploying that merge brings it back.
             f"push it with `git push {remote_name(workspace.repository)} {commit}:refs/heads/<branch>`, then merge "
             "that branch unless you rolled it back, or the next deployment undoes its changes; "
             "before you deploy that merge, revert any release that you rolled back",
@@ -180,8 +181,8 @@ def _log_command(workspace: Workspace, store: StateStore, ref: str) -> str:
 def _sync_commands(workspace: Workspace, *, must_keep_commit_ids: bool) -> list[str]:
     """Return the `git pull` and `git push` that bring the checkout and its remote branch to the same commit.
 
-    The reconcile that imports a local result accepts it as a receipt only if it deploys the inputs with which the unit
-    ran. The user must therefore pull and push first.
+    The user must run these first, because a reconcile accepts a local result as a receipt only if it deploys the same
+    inputs as the local run.
     """
     remote = SourceRemote(workspace)
     branch = remote.attached_branch
@@ -220,11 +221,11 @@ def _run_each(lines: Sequence[str | CommandLine]) -> str:
 
 def _import_steps_warning(environment: str, run_import: LocalRunImport, git_commands: Sequence[str]) -> Diagnostic:
     before_revert: list[str | CommandLine] = [f"`{line}`" for line in git_commands]
-    # If the environment receives promotions, the revert must be promoted, which needs the runs to be imported first.
-    # `nyl recover` only imports them, whereas a reconcile would also deploy the broken version that is still promoted.
+    # If the environment receives promotions, the revert is a promotion, and that needs the runs to be imported first.
+    # Advise `nyl recover`, which only imports them. A reconcile would also deploy the broken version again.
     if run_import.revert_step and run_import.source.promotion_path:
         before_revert.append(command("recover", environment))
-    # The retries follow the revert, so that no job can deploy the broken version in between.
+    # Retry the conflicts only after the revert, because any job could otherwise run them with the broken version.
     retries = [retry_command(environment, unit) for unit in run_import.conflicts]
     after_revert = [*retries, *run_import.all_reconciles]
     fix = _join_steps(before_revert, run_import.revert_step, after_revert)
