@@ -1,6 +1,6 @@
 """Format the parts that piped and terminal reports share, such as `~ spec.size` for a changed input.
 
-A `section` is one environment's report. `one_line` and `inert_lines` escape text from tools and users.
+A `section` is one environment's report. `one_line` and `inert_lines` escape text that comes from tools and users.
 """
 
 from collections import Counter
@@ -27,11 +27,14 @@ PROVISIONAL_PLAN_NOTE = (
     "If an assumed input changes, the unit may make other changes. A run that is limited to this plan then waits "
     "before a deletion or replacement that is not shown here, unless the replacement is routine."
 )
-"""A *routine* replacement needs no approval, such as one whose resource type is in `spec.routineReplacements`."""
+"""Warns that `nyl reconcile --plan FILE` waits for an approval of destructions that the provisional plan lacks.
+
+A *routine* replacement needs no approval, for example because its resource type is in `spec.routineReplacements`.
+"""
 
 
 def checks_text(unit: UnitReport) -> str:
-    """Return a count such as `2 failed`, or '' if no check failed. The warnings have the names and messages."""
+    """Count the Terraform `check` blocks that failed in `nyl verify`, as in `2 failed`. Return '' if none failed."""
     return f"{len(unit.failed_checks)} failed" if unit.failed_checks else ""
 
 
@@ -56,17 +59,17 @@ def explanation_lines(unit: UnitReport) -> list[str]:
         *(f"{path[:1]} file {path[1:].strip()}" for path in explanation.files),
         *(f"note: {reworded(note)}" for note in explanation.other),
     ]
-    # A unit that `may_run` waits for producers that will run, so the inputs that it reads from them can still change.
-    unchanged = "its own inputs are unchanged" if unit.may_run else "the inputs are unchanged"
-    return list(map(one_line, differences)) or [unchanged]
+    # If a unit `may_run`, it waits for producers that will run, so the inputs that it reads from them can still change.
+    unchanged_text = "its own inputs are unchanged" if unit.may_run else "the inputs are unchanged"
+    return list(map(one_line, differences)) or [unchanged_text]
 
 
 def policy_lines(unit: UnitReport) -> Iterator[str]:
     """Yield the result and the output of each of a unit's policies, escaped and indented."""
-    for sentence, each in policy_sentences(unit):
-        color = "green" if each.result == "pass" else "red" if each.enforcement == "deny" else "yellow"
-        yield from (colored(line, color) for line in wrapped(sentence + (":" if each.output else "."), "  ", "    "))
-        yield from (f"    {line}".rstrip() for line in inert_lines(without_colours(each.output)))
+    for sentence, policy in policy_sentences(unit):
+        color = "green" if policy.result == "pass" else "red" if policy.enforcement == "deny" else "yellow"
+        yield from (colored(line, color) for line in wrapped(sentence + (":" if policy.output else "."), "  ", "    "))
+        yield from (f"    {line}".rstrip() for line in inert_lines(without_colours(policy.output)))
 
 
 def policies_text(unit: UnitReport) -> str:
@@ -75,7 +78,7 @@ def policies_text(unit: UnitReport) -> str:
 
 
 def provisional_plan_notes(forecast: ForecastBasis) -> list[str]:
-    """List the assumed and unknown inputs of a provisional plan, and what happens if an assumed one changes."""
+    """List the assumed and the unknown inputs of a provisional plan, which are recorded in `forecast`."""
     inputs = (("assumed", forecast.assumed), ("unknown", forecast.unknown))
     notes = [f"{label}: {reworded(name)}" for label, names in inputs for name in names]
     return [*notes, PROVISIONAL_PLAN_NOTE] if forecast.assumed else notes
@@ -83,21 +86,22 @@ def provisional_plan_notes(forecast: ForecastBasis) -> list[str]:
 
 def empty_state_lines(unit: UnitReport) -> Iterator[str]:
     """Yield an indented notice if a new unit's Terraform state is empty."""
-    if unit.empty_workspace:
+    if unit.empty_workspace:  # the name of the workspace whose state is empty, or ''
         yield f"  Its Terraform state is empty (workspace {' '.join(inert_lines(unit.empty_workspace))})."
 
 
 def worst_state(section: EnvironmentReport) -> str:
-    """Return the most urgent state of an environment's units. If an error left it without units, describe the error."""
+    """Return the most urgent status among an environment's units, or a label for an error that left it no units."""
     if has_errors(section) and not section.units:
         if any(diagnostic.code is Code.PROMOTION_MISSING for diagnostic in section.diagnostics):
             return "awaiting-promotion"
         return "not initialized" if section.is_uninitialized else "unreadable"
-    states = {unit.verdict for unit in section.units if isinstance(unit.verdict, UnitState)}
-    for severity in (Exit.UNCERTAIN, Exit.FAILED, Exit.WAITING):
-        matching = {state for state in states if state.exit is severity}
-        if matching:
-            return next(state.value for state in UnitState if state in matching)
+    # A unit's `verdict` can also be a result or a planned action. Only a status, which is a `UnitState`, counts here.
+    statuses = {unit.verdict for unit in section.units if isinstance(unit.verdict, UnitState)}
+    for exit_code in (Exit.UNCERTAIN, Exit.FAILED, Exit.WAITING):  # the most urgent first
+        matching = {status for status in statuses if status.exit is exit_code}
+        if matching:  # If several statuses have this exit code, the first in `UnitState` wins.
+            return next(status.value for status in UnitState if status in matching)
     return "current"
 
 

@@ -1,6 +1,6 @@
-"""Insert the values that a template printed into its *draft*, which has placeholders for them, as valid YAML.
+"""Insert a template's values into its *draft*, which is the rendered YAML with a placeholder for each risky value.
 
-`Insertion` finds the scalar around each placeholder, and escapes the value for it:
+`Insertion` finds the YAML scalar around each placeholder, and escapes the value so that YAML reads it correctly:
 
 | Scalar | Template | Value of `x` | Result |
 | --- | --- | --- | --- |
@@ -9,15 +9,15 @@
 | Quoted | `a: '{{ x }}'` | `it's` | `a: "it's"` |
 | Quoted | `a: '{{ x | native }}'` | The list `[1, 2]` | `a: [1, 2]` |
 | Quoted | `a: 'v{{ x }}'` | None | The error "null is inserted into a string" |
-| Block | The same in a block after `|` or `>` | Several lines | The lines, indented like the block |
+| Block | `{{ x }}` in a block after `|` or `>` | Several lines | The lines, indented like the block |
 
-Each placeholder has a `Printed` with the value, its text, the `parts` that may be mistakes, and an origin:
+Each placeholder refers to a `Printed`, which has the value, its text, and one of three origins:
 
-    DATA        `{{ x }}`                 escaped, or a warning, because YAML syntax in it is probably accidental
-    COMPUTED    `{{ x | join(', ') }}`    escaped only if YAML would alter it, because YAML syntax may be intended
-    YAML        `{{ x | tojson }}`        left as it is
+    DATA        `{{ x }}`                 YAML syntax is probably accidental, so it is quoted or gets a warning.
+    COMPUTED    `{{ x | join(', ') }}`    YAML syntax may be intended, so it is quoted only if YAML would alter it.
+    YAML        `{{ x | tojson }}`        The template has already escaped the text, so it stays as it is.
 
-The value is a `YamlText` after `| to_yaml`, and a `NativeText` after `| native`. *Flow* style is inside `[]` or `{}`.
+The filter `to_yaml` returns a `YamlText`, whose origin is COMPUTED. The filter `native` returns a `NativeText`.
 """
 
 import re
@@ -39,8 +39,8 @@ class Insertion:
     """Turns a draft into the final `text`, and collects `problems` with the draft's line numbers.
 
     `rules` determine how the text will be parsed. `raw_hint` is the advice for keeping `{{` as literal text.
-    In the methods, `source` is one scalar of the draft, `values` belong to its placeholders, and `text` is `source`
-    with the values pasted in. `intended` is the string that the author means: `source` parsed first, and then filled.
+    The methods compare three forms of a scalar. For `'it''s {{ x }}'` with the value `ok`, `scalar` is the draft's text
+    with the placeholder, `pasted` is `'it''s ok'`, and `intended` is `it's ok`, the string that YAML should read.
     """
 
     def __init__(self, draft: str, printed: Sequence[Printed], rules: ScalarRules, raw_hint: str) -> None:
@@ -70,53 +70,53 @@ class Insertion:
         for span in scan_spans(draft):  # each scalar, alias and comment
             if span.start > last_placeholder:
                 break
-            source = draft[span.start : span.end]
-            if PLACEHOLDER in source:
+            scalar = draft[span.start : span.end]
+            if PLACEHOLDER in scalar:
                 self._line += draft.count("\n", position, span.start)
-                text = self._replace(span, source)
-                pieces += [self._fill(draft[position : span.start]), text]
-                if added := text.count("\n") - source.count("\n"):
+                escaped = self._replace(span, scalar)
+                pieces += [self._fill(draft[position : span.start]), escaped]
+                if added := escaped.count("\n") - scalar.count("\n"):
                     self._added_lines.append((self._line, added))
-                self._line += source.count("\n")
+                self._line += scalar.count("\n")
                 position = span.end
         return "".join(pieces) + self._fill(draft[position:])
 
-    def _replace(self, span: Span, source: str) -> str:
+    def _replace(self, span: Span, scalar: str) -> str:
         if span.kind == "comment":
-            return " ".join(self._fill(source).splitlines())
-        values = [self._printed[int(number)] for number in PLACEHOLDER_PATTERN.findall(source)]
+            return " ".join(self._fill(scalar).splitlines())
+        values = [self._printed[int(number)] for number in PLACEHOLDER_PATTERN.findall(scalar)]
         if any(isinstance(printed.value, NativeText) for printed in values):
-            return self._native(span, source, values[0])
+            return self._native(span, scalar, values[0])
         if span.kind == "plain":
-            return self._plain(span, source, values)
-        self._report_suspects(source, may_be_yaml=span.kind == "block")
-        return self._block(span, source, values) if span.kind == "block" else self._quoted(source, values)
+            return self._plain(span, scalar, values)
+        self._report_suspects(scalar, may_be_yaml=span.kind == "block")
+        return self._block(span, scalar, values) if span.kind == "block" else self._quoted(scalar, values)
 
-    def _native(self, span: Span, source: str, printed: Printed) -> str:
-        content = source if span.kind in ("plain", "block") else source[1:-1]
+    def _native(self, span: Span, scalar: str, printed: Printed) -> str:
+        content = scalar if span.kind in ("plain", "block") else scalar[1:-1]
         if not PLACEHOLDER_PATTERN.fullmatch(content):
             fix = "remove the text around the expression, or remove `| native` to insert the value as text"
             self.problems.append(ValueProblem(self._line, "`native` is used inside a string", fix, is_error=True))
             return flow_text(self._fill(content))
         return printed.text
 
-    def _quoted(self, source: str, values: list[Printed]) -> str:
-        text = self._fill(source)
-        unquoted = _parse_scalar(f"- {source}")
+    def _quoted(self, scalar: str, values: list[Printed]) -> str:
+        pasted = self._fill(scalar)
+        unquoted = _parse_scalar(f"- {scalar}")
         if unquoted is not None and all(printed.origin is not TextOrigin.YAML for printed in values):
             intended = self._fill(unquoted)
-            # Keep the author's quotes if YAML reads the intended string from them. Otherwise, quote it again.
-            return text if _parse_scalar(f"- {text}") == intended else flow_text(intended)
+            # Keep the author's quotes if YAML reads the intended string. Otherwise, `flow_text` writes a JSON string.
+            return pasted if _parse_scalar(f"- {pasted}") == intended else flow_text(intended)
         # The template has done its own escaping, or the scalar is invalid. Leave the text as it is.
         if any("\n" in printed.text for printed in values):
             self._warn("newlines inside quotes become spaces")
-        elif source.startswith('"') and any(_has_escape_sequence(printed.text) for printed in values):
+        elif scalar.startswith('"') and any(_has_escape_sequence(printed.text) for printed in values):
             self._warn("backslashes inside double quotes are read as escape sequences")
-        return text
+        return pasted
 
-    def _block(self, span: Span, source: str, values: list[Printed]) -> str:
+    def _block(self, span: Span, scalar: str, values: list[Printed]) -> str:
         # A line with less indentation than the block would end it, so inserted lines are indented to match.
-        margin = min(re.findall(r"\n( *)[^ \n]", source), default="")  # of the least indented line that has text
+        margin = min(re.findall(r"\n( *)[^ \n]", scalar), default="")  # of the least indented line that has text
 
         def indented(match: re.Match[str]) -> str:
             printed = self._printed[int(match[1])]
@@ -124,62 +124,62 @@ class Insertion:
                 return printed.text
             if isinstance(printed.value, YamlText):
                 # If the result of `to_yaml` starts a line, align its other lines with the first.
-                prefix = line_prefix(source, match.start())
+                prefix = line_prefix(scalar, match.start())
                 return printed.text.replace("\n", "\n" + (prefix if prefix.isspace() else margin))
             # With a margin of two spaces, "a\nb" is indented, but "a\n  b" is already indented and stays as it is.
             lacks_indentation = re.search(rf"\n(?!{margin}| *$)", printed.text, re.MULTILINE)
             return printed.text.replace("\n", "\n" + margin) if lacks_indentation else printed.text
 
-        text = PLACEHOLDER_PATTERN.sub(indented, source)
+        pasted = PLACEHOLDER_PATTERN.sub(indented, scalar)
         if all(printed.origin is TextOrigin.DATA for printed in values):
-            # Parse the block as a list item in the column of its key, to compare what YAML reads with the values.
-            dash = " " * span.parent + "- "  # `parent` is that column
-            actual = _parse_scalar(f"{dash}{text}\n") or ""
-            intended = self._fill(_parse_scalar(f"{dash}{source}\n") or "")
-            # Trailing newlines are compared only under a header that strips them, such as `|-`.
-            strips_newlines = "-" in source[:3]
+            # Warn if YAML would not read the intended string. To find out, parse the block as a list item.
+            dash = " " * span.parent + "- "  # `parent` is the column of the block's key
+            actual = _parse_scalar(f"{dash}{pasted}\n") or ""
+            intended = self._fill(_parse_scalar(f"{dash}{scalar}\n") or "")
+            # Compare trailing newlines only if the block's header strips them, as `|-` does.
+            strips_newlines = "-" in scalar[:3]
             ignored = "" if strips_newlines else "\n"
             if actual.rstrip(ignored) != intended.rstrip(ignored) and any(printed.text for printed in values):
                 self._warn("the block scalar changes the whitespace of an inserted string")
-        return text
+        return pasted
 
-    def _plain(self, span: Span, source: str, values: list[Printed]) -> str:
-        text = self._fill(source)
-        prefix = "" if span.in_flow else line_prefix(self._draft, span.start)  # it matters only in block style
-        if PLACEHOLDER_PATTERN.fullmatch(source):
+    def _plain(self, span: Span, scalar: str, values: list[Printed]) -> str:
+        pasted = self._fill(scalar)
+        prefix = "" if span.in_flow else line_prefix(self._draft, span.start)  # `in_flow` means inside `[]` or `{}`
+        if PLACEHOLDER_PATTERN.fullmatch(scalar):
             value = values[0].value
-            if isinstance(value, YamlText):  # `to_yaml` can keep its block style only at the start of a line
-                return text.replace("\n", "\n" + prefix) if _starts_line(span, prefix) else flow_text(value.value)
+            if isinstance(value, YamlText):  # Block YAML must start a line. In any other position, write JSON.
+                return pasted.replace("\n", "\n" + prefix) if _starts_line(span, prefix) else flow_text(value.value)
             if not isinstance(value, str):
-                return text if isinstance(value, bool) else flow_text(value)
-        return self._plain_string(span, source, values, text, prefix)
+                return pasted if isinstance(value, bool) else flow_text(value)
+        return self._plain_string(span, scalar, values, pasted, prefix)
 
-    def _plain_string(self, span: Span, source: str, values: list[Printed], text: str, prefix: str) -> str:
-        """Return `text`, in quotes if YAML would truncate or reject it. `prefix` precedes it on its line."""
-        has_raw_variable = any(printed.origin is TextOrigin.DATA for printed in values)
-        events = _parse_in_position(text, span, prefix)  # empty if the text is invalid YAML
+    def _plain_string(self, span: Span, scalar: str, values: list[Printed], pasted: str, prefix: str) -> str:
+        """Return `pasted`, or a quoted string if YAML would alter or reject it. `prefix` precedes it on its line."""
+        has_data_value = any(printed.origin is TextOrigin.DATA for printed in values)
+        events = _parse_in_position(pasted, span, prefix)  # empty if the text is invalid YAML
         parsed_string = _plain_scalar_value(events)  # None unless YAML reads one plain scalar
-        self._report_suspects(source, may_be_yaml=parsed_string is None)
+        self._report_suspects(scalar, may_be_yaml=parsed_string is None)
         if any(printed.origin is TextOrigin.YAML for printed in values):
-            return text
-        intended = self._fill(_parse_scalar(f"- {source}") or source)
-        if parsed_string in (intended, intended.strip()):  # YAML reads the string, as in `web` or `1.10`.
-            if not has_raw_variable:
-                return text
+            return pasted
+        intended = self._fill(_parse_scalar(f"- {scalar}") or scalar)
+        if parsed_string in (intended, intended.strip()):  # YAML reads the intended characters, as in `web` or `1.10`.
+            if not has_data_value:
+                return pasted
             if parsed_string == intended:
-                return self._check_type(text, span)
+                return self._check_type(pasted, span)
             if any(printed.text != printed.text.strip() for printed in values):
                 self._warn("YAML removes the whitespace around an inserted string")
-            return text
+            return pasted
 
         # YAML misreads the string. Quote it, unless the author may have meant it as YAML syntax.
         is_altered = parsed_string is not None  # as in `build #42`
-        is_invalid_data = has_raw_variable and not events  # as in `*.example`
-        if (is_altered or is_invalid_data) and not _may_be_structure(text, span, prefix, has_raw_variable):
+        is_invalid_data = has_data_value and not events  # as in `*.example`
+        if (is_altered or is_invalid_data) and not _may_be_structure(pasted, span, prefix, has_data_value):
             return flow_text(intended)
-        if has_raw_variable:  # as in `[a, b]`, which may be intended as a list
+        if has_data_value:  # as in `[a, b]`, which may be intended as a list
             self._warn("an inserted string is parsed as YAML")
-        return text
+        return pasted
 
     def _check_type(self, text: str, span: Span) -> str:
         """Quote a string such as `1.10`, or warn about one such as `true`, which YAML would read as another type."""
@@ -193,18 +193,18 @@ class Insertion:
             self._warn(f"the string {text!r} changes its type because it is not quoted")
         return text
 
-    def _report_suspects(self, source: str, *, may_be_yaml: bool) -> None:
-        """Report the values that became text in a way that is probably unintended, such as None in `v{{ x }}`."""
-        fills_quotes = source[0] in "'\"" and bool(PLACEHOLDER_PATTERN.fullmatch(source[1:-1]))
+    def _report_suspects(self, scalar: str, *, may_be_yaml: bool) -> None:
+        """Report the `parts` of each printed text that are probably mistakes, such as the None in `vNone`."""
+        fills_quotes = scalar[0] in "'\"" and bool(PLACEHOLDER_PATTERN.fullmatch(scalar[1:-1]))
         check = partial(suspect_problem, raw_hint=self._raw_hint, fills_quotes=fills_quotes, may_be_yaml=may_be_yaml)
-        for line, content in enumerate(source.split("\n"), self._line):
+        for line, content in enumerate(scalar.split("\n"), self._line):
             for number in PLACEHOLDER_PATTERN.findall(content):
                 problems = (check(suspect, line) for suspect in self._printed[int(number)].parts)
                 self.problems += filter(None, problems)
 
-    def _fill(self, source: str) -> str:
+    def _fill(self, scalar: str) -> str:
         """Replace the placeholders with their values' text, without any escaping."""
-        return PLACEHOLDER_PATTERN.sub(lambda match: self._printed[int(match[1])].text, source)
+        return PLACEHOLDER_PATTERN.sub(lambda match: self._printed[int(match[1])].text, scalar)
 
     def _warn(self, reason: str) -> None:
         self.problems.append(ValueProblem(self._line, reason, QUOTE_FIX))
@@ -215,14 +215,14 @@ def _has_escape_sequence(text: str) -> bool:
     return re.search(r"\\\w", text.replace("\\\\", "")) is not None
 
 
-def _may_be_structure(text: str, span: Span, prefix: str, has_raw_variable: bool) -> bool:
-    """Return whether the text may be intended as YAML syntax, such as a tag or several items, which quotes disable."""
+def _may_be_structure(text: str, span: Span, prefix: str, has_data_value: bool) -> bool:
+    """Return whether the text may be intended as YAML syntax, such as a tag or several items. Quotes would break it."""
     if not text.strip() or text.startswith("!!"):
         return True
     if span.in_flow and re.search(r"[,\[\]{}]", text):
         return True
-    # Text that starts a line may be whole entries, unless it is a variable that serves as a key: `{{ x }}: 1`.
-    return _starts_line(span, prefix) and not (span.is_key and has_raw_variable)
+    # Text that starts a line may be whole entries of a mapping or list. A variable as a key, `{{ x }}: 1`, is not.
+    return _starts_line(span, prefix) and not (span.is_key and has_data_value)
 
 
 def _starts_line(span: Span, prefix: str) -> bool:

@@ -2,12 +2,12 @@
 
     TemplateEngine().at({"values": {"size": 2}}).render("size: {{ values.size }}")
 
-Rendering first produces a *draft*, in which `Printer` puts a placeholder for each value that YAML could misread. An
-`Insertion` then replaces the placeholders with escaped values.
+Rendering has two steps. Jinja first produces a *draft*, in which `Printer` puts a placeholder for each value that YAML
+could misread. An `Insertion` then replaces the placeholders with escaped values.
 
-Many files contain the same expressions and loops. A template is therefore split into *pieces*, here `size: ` and
-`{{ values.size }}`. `TemplateEngine` compiles each piece once, and `TemplateContext` renders it once per set of
-variables. Some templates, such as those with `set`, cannot be split and are rendered as a whole.
+Many files contain the same expressions and loops, so a template is split into *pieces*, here `size: ` and
+`{{ values.size }}`. `TemplateEngine` compiles each piece once. Its method `at` returns a `TemplateContext` for one set
+of variables, which renders each piece once. A template that cannot be split, such as one with `set`, is rendered whole.
 """
 
 import re
@@ -95,7 +95,7 @@ class TemplateEngine:
         return TemplateContext(self, context)
 
     def start(self) -> None:
-        """Start a new template by resetting the counters for its limits, which all its pieces share."""
+        """Reset the counts of steps and memory. Call this before each template, because its pieces share the limits."""
         self._environment.steps = self._environment.allocated = 0
 
     def evaluate(self, text: str, context: Mapping[str, Any]) -> str:
@@ -104,7 +104,7 @@ class TemplateEngine:
 
     def insert(self, draft: str) -> Insertion:
         """Replace a draft's placeholders. Raises TemplateFailed if the result is too large."""
-        printed = self._printer.printed  # all values that this engine has printed, so that cached drafts stay valid
+        printed = self._printer.printed  # This list is never cleared, because cached drafts refer to its indexes.
         growth = sum(len(printed[int(match[1])].text) - len(match[0]) for match in PLACEHOLDER_PATTERN.finditer(draft))
         self.check_size(len(draft) + growth)
         return Insertion(draft, printed, self._rules.scalars, self._rules.raw_hint)
@@ -158,23 +158,23 @@ class TemplateEngine:
             raise TemplateFailed(1, "it is nested too deeply", "simplify the template") from None
         return Template.from_code(self._environment, code, self._environment.globals)
 
-    def _run(self, template: Template, context: Mapping[str, Any]) -> str:
-        self._printer.start()
+    def _run(self, template: Template, variables: Mapping[str, Any]) -> str:
+        self._printer.start()  # The printer forgets which values looked like mistakes, but keeps `printed`.
         try:
-            return self._environment.run(template, context)
+            return self._environment.run(template, variables)
         except Exception as error:  # also any Python error that an expression of the template raises
-            reason, fix = self._reason_and_fix(error, context)
+            reason, fix = self._reason_and_fix(error, variables)
             unknown_variable = error.variable if isinstance(error, UnknownVariable) else ""
             raise TemplateFailed(_failed_line(error.__traceback__), reason, fix, unknown_variable) from None
 
-    def _reason_and_fix(self, error: Exception, context: Mapping[str, Any]) -> tuple[str, str]:
+    def _reason_and_fix(self, error: Exception, variables: Mapping[str, Any]) -> tuple[str, str]:
         rules = self._rules
         if isinstance(error, TemplateLimitExceeded | MemoryError):
             return str(error) or "it needs too much memory", "simplify the template or reduce its output"
         if isinstance(error, UnknownVariable):
             return str(error.message), f"use the variables {rules.names}; {rules.raw_hint}"
         if isinstance(error, UnknownKey):
-            if path := error.suggested_path(context):
+            if path := error.suggested_path(variables):
                 return str(error.message), f"use `{path}`"
             if correction := error.correction():
                 return str(error.message), f"{correction}, or define the value in {rules.values}"
@@ -197,7 +197,7 @@ class TemplateContext:
         self._engine = engine
         self._variables = context
         self._drafts: dict[str, str] = {}
-        # Callers look up many lines of the same template in a row.
+        # Cache the last template's rendering and source lines, because callers look up many of its lines in a row.
         self._last_rendering: _Rendering | None = None
         self._traced_text = ""
         self._traced_lines: list[int] = []
@@ -207,7 +207,7 @@ class TemplateContext:
         return self._render(text).insertion.text
 
     def problems(self, text: str) -> tuple[ValueProblem, ...]:
-        """Return the problems with the values that a template inserts."""
+        """Return the problems with the values that a template inserts, each with its source line."""
         rendering = self._render(text)
         located = (
             replace(problem, line=self._source_line(rendering.source, problem.line))
@@ -243,9 +243,9 @@ class TemplateContext:
         pieces = split_template(text)
         if pieces is None:
             return self._engine.draft(text, self._variables)
-        parts = [self._draft_piece(piece) for piece in pieces]
-        self._engine.check_size(sum(map(len, parts)))
-        return "".join(parts)
+        drafts = [self._draft_piece(piece) for piece in pieces]
+        self._engine.check_size(sum(map(len, drafts)))
+        return "".join(drafts)
 
     def _source_line(self, text: str, draft_line: int) -> int:
         if self._traced_text != text:
@@ -255,10 +255,7 @@ class TemplateContext:
         return lines[min(draft_line, len(lines)) - 1] if lines else 1
 
     def _trace_lines(self, text: str) -> list[int]:
-        """Return the source line of each line of the draft.
-
-        If a loop in lines 2 to 4 prints line 3 twice, between the literal lines 1 and 5, the result has 3 twice.
-        """
+        """Return the source line of each line of the draft. A line that a loop prints twice is listed twice."""
         pieces = split_template(text)
         if pieces is None:
             return self._engine.template_lines(text, self._variables)
@@ -266,21 +263,22 @@ class TemplateContext:
         newlines_so_far = 0
         for piece in pieces:
             draft = self._draft_piece(piece)
-            # If pieces share a line of the draft, as `size: ` and `{{ values.size }}` do, the first one adds it.
+            # Each piece adds an entry for each draft line that starts in it. For example, the piece `size: ` adds its
+            # line, and the next piece, `{{ values.size }}`, only continues that line.
             continues_line = len(source_lines) > newlines_so_far
-            # If a tag's output ends with a newline or is empty, the next piece starts the following line.
+            # If a tag's output is empty or ends with a newline, the following line starts in the next piece.
             starts_last_line = piece.is_literal or (draft and not draft.endswith("\n"))
             newlines = draft.count("\n")
-            indexes = range(1 if continues_line else 0, newlines + 1 if starts_last_line else newlines)
-            source_lines += self._source_lines_in_piece(piece, indexes)
+            started_lines = range(1 if continues_line else 0, newlines + 1 if starts_last_line else newlines)
+            source_lines += self._source_lines_in_piece(piece, started_lines)
             newlines_so_far += newlines
         return source_lines
 
     def _source_lines_in_piece(self, piece: Piece, indexes: range) -> list[int]:
-        """Return the source line for some lines of a piece's draft, which `indexes` counts from 0."""
+        """Return the source line of each of the lines `indexes` in a piece's draft. The indexes count from 0."""
         if piece.is_literal or not indexes:
             return [piece.line + index for index in indexes]
-        lines_in_piece = self._engine.template_lines(piece.text, self._variables)
+        lines_in_piece = self._engine.template_lines(piece.text, self._variables)  # counted from 1, or [] on failure
         return [piece.line + lines_in_piece[index] - 1 if lines_in_piece else piece.line for index in indexes]
 
     def _draft_piece(self, piece: Piece) -> str:
@@ -302,12 +300,12 @@ def _reject_includes(tree: nodes.Template) -> None:
 
 
 class _Dialect(NodeTransformer):
-    """Restores the shell's `${#`, and makes `values.items` read the key `items`. `values.items()` stays a call."""
+    """Restores the shell's `${#`, and makes `values.items` read the key `items` instead of the method of a dict."""
 
     def visit_Call(self, node: nodes.Call) -> nodes.Node:
         function = node.node
         self.generic_visit(node)
-        node.node = function  # If `values.items` is called, undo its conversion to a key.
+        node.node = function  # The visit has made `values.items` a key, but `values.items()` must call the method.
         return node
 
     def generic_visit(self, node: nodes.Node, *args: Any, **kwargs: Any) -> nodes.Node:

@@ -28,7 +28,7 @@ _MAX_CHANGES_PER_UNIT = 3
 def pending_units_alert(outcomes: Sequence[Outcome], base: str, *, qualified: bool, deploys: bool) -> Block | None:
     """Return an alert for the units whose teardown or destructive plan is entirely pending.
 
-    `outcomes` contains only that branch's pending work. `deploys` is false if no workflow deploys the project.
+    `outcomes` has only the pending changes. `deploys` is false if no workflow deploys the project.
     """
     names_by_label: dict[str, list[str]] = {}
     for outcome in outcomes:
@@ -53,9 +53,9 @@ def _pending_label(unit: UnitReport) -> str | None:
     if AlarmKind.RESOURCE in kinds or AlarmKind.SCRIPT in kinds:
         return "Destructions in"
     if AlarmKind.ACTION in kinds:
-        return "Actions in"  # Terraform's `action` blocks
+        return "Actions in"  # A Terraform `action` block can do anything, so it is reviewed like a destruction.
     if AlarmKind.KEPT in kinds:
-        return "Removals from the tree of"  # the published manifests, whose objects Argo CD keeps
+        return "Removals from the tree of"  # Objects leave the published manifests, but Argo CD is set to keep them.
     return None
 
 
@@ -69,16 +69,17 @@ def partly_pending_units_alert(outcomes: Sequence[Outcome], base: str, *, qualif
                 continue
             name = unit_name(outcome.section.environment, unit, qualified)
             changes = [
-                f"{each.action} {code(clipped(each.address, _MAX_ADDRESS_LENGTH))}" for each in unit.pending.resources
+                f"{change.action} {code(clipped(change.address, _MAX_ADDRESS_LENGTH))}"
+                for change in unit.pending.resources
             ]
             bullets.append(f"\n> - {name}: {enumerated(changes, _MAX_CHANGES_PER_UNIT)}")
-            actions.update(each.action for each in unit.pending.resources)
+            actions.update(change.action for change in unit.pending.resources)
     if not bullets:
         return None
     text = f"> [!IMPORTANT]\n> **Already pending on {base}**, and not approved by merging this pull request\n>"
     text += "".join(bullets[:_MAX_LISTED])
-    if more := len(bullets[_MAX_LISTED:]):
-        text += f"\n> - Destructions in {counted(more, 'more unit')}"
+    if unlisted_count := len(bullets[_MAX_LISTED:]):
+        text += f"\n> - Destructions in {counted(unlisted_count, 'more unit')}"
     if ResourceAction.REPLACE in actions:
         text += f"\n>\n> If {base} is deployed first and this pull request replaces a resource again, "
         text += "the merge approves that replacement."
@@ -100,11 +101,12 @@ def unknown_cause_alert(outcomes: Sequence[Outcome], base: str, *, qualified: bo
 
 
 def auto_merge_note(outcomes: Sequence[Outcome]) -> Block | None:
-    """Return a note about auto-merge, if merging a pull request can approve a loss of data that it causes.
+    """Return a note about auto-merge, if the merge would approve a loss of data that the pull request causes.
 
-    If a person enables auto-merge before the plan is posted, no one has seen the loss, so it waits after the merge.
+    An automatic merge approves a loss only if a person consents after the plan has shown it, for example by approving
+    the pull request. An earlier consent does not count, because the person could not have seen the loss.
     """
-    # A merge deploys and approves nothing in an environment that awaits a promotion.
+    # If only a promotion deploys an environment, the merge approves nothing there.
     deployed = (outcome for outcome in outcomes if not outcome.section.awaits_promotion)
     if not any(_merge_approves_loss(unit) for outcome in deployed for unit in changed_then_leaving(outcome)):
         return None
@@ -115,14 +117,14 @@ def auto_merge_note(outcomes: Sequence[Outcome]) -> Block | None:
 
 
 def _merge_approves_loss(unit: UnitReport) -> bool:
-    # If the unit waits for an approval after any merge, auto-merge makes no difference.
+    # If the unit needs a separate approval after any merge, the time of a person's consent makes no difference.
     if unit.is_uncompared or needs_approval(unit):
         return False
-    pending = unit.pending.resources if unit.pending else ()
-    new_losses = set(data_losses(unit.kind, unit.resources or ())).difference(pending)
+    pending_changes = unit.pending.resources if unit.pending else ()
+    new_losses = set(data_losses(unit.kind, unit.resources or ())).difference(pending_changes)
     return unit.verdict is Action.TEARDOWN or bool(new_losses)
 
 
 def _alert(text: str) -> Block:
-    """Create a block that is among the first to get space if the report exceeds its size limit."""
+    """Create a block with the highest rank of any alert, so that a report that is too long keeps it if possible."""
     return Block.brief(Rank.LEAVING, text, Part.WARNINGS)

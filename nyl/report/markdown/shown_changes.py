@@ -5,15 +5,16 @@ The *shown record* is the first of two hidden lines at the end of the comment:
     <!-- nyl:shown v1 BASE64 -->    the shown record
     <!-- nyl:plan v1 BASE64 -->     the *plan summary* (`read_record`, `with_record`), which only informs reviewers
 
-1. `shown_line` writes it from the parts of the plan that fit into the comment.
+1. `shown_line` writes the shown record from the parts of the plan that fit into the comment.
 2. `with_first_shown` adds the time at which each change first appeared.
-3. After the merge, the Action reads it with `read_shown`, and passes it to `nyl reconcile --shown`.
+3. After the merge, nyl's GitHub Action reads the record with `read_shown`, and passes it to `nyl reconcile --shown`.
 
-Suppose that a person enables auto-merge, and a later push adds the deletion of a database. They have not seen it, so
-the merge must not approve it. That needs the time from step 2, because every push changes the comment's own time.
+Suppose that a person enables auto-merge, and a later push adds the deletion of a database. The merge must not approve
+that unseen deletion, and the time from step 2 shows that the deletion came later. The time of the comment itself is
+not enough, because every push edits the comment.
 
-Or suppose that an earlier merge left the deletion of a bucket waiting. The base branch plans that deletion too, so it
-is *pending*. The record lists it apart from the pull request's *own* changes, and the merge does not approve it.
+Or suppose that the deletion of a bucket from an earlier merge still waits. The base branch plans that deletion too, so
+it is *pending*. The record lists it apart from the pull request's *own* changes, and the merge does not approve it.
 """
 
 import re
@@ -46,13 +47,13 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
     """
 
     inputs: str | None = None
-    """A hash of the unit's inputs. If the run computes it too, the replacements match, whatever their `targets`."""
+    """A hash of the unit's inputs. If the run has the same inputs, it does not compare `targets`."""
     targets: dict[str, str] = {}
     """A digest of each new resource's values, by address."""
 
     @classmethod
     def of(cls, unit: UnitReport) -> "Replacements":
-        """Describe a planned unit. The run compares `inputs` with each of its own hashes, so their kind may vary."""
+        """Describe a planned unit. `inputs` is one of three kinds of hash, and the run accepts a match of any kind."""
         targets = replacement_targets(unit.resources or (), unit.resource_values)
         provisional_plan = unit.forecast
         if provisional_plan is None:
@@ -60,7 +61,8 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
         has_guessed_inputs = bool(provisional_plan.provisional_values)  # outputs of a producer that has yet to run
         if unit.resource_values and not has_guessed_inputs:  # The plan shows the values that the run should apply.
             return cls(provisional_plan.execution_key, targets)
-        return cls(unit.inputs_digest, targets)  # This covers the spec and files, but not the producers' outputs.
+        # The plan does not determine the new values, so use the hash that omits the producers' outputs.
+        return cls(unit.inputs_digest, targets)
 
 
 class ShownEnvironment(Struct, frozen=True):
@@ -72,13 +74,13 @@ class ShownEnvironment(Struct, frozen=True):
     """The shown changes that the pull request causes."""
     replacements: dict[str, Replacements] = {}
     pending: tuple[str, ...] = ()
-    """The names of the fully pending units, which have no own changes. They are not in `units`."""
+    """The names of the *fully pending* units, all of whose changes are pending. They are not in `units`."""
     uncompared: tuple[str, ...] = ()
     """The units that could not be compared with the base branch. They are not in `units` either."""
     pending_destructions: dict[str, PendingDestructions] = {}
-    """The pending changes of the units that are only partly pending, and are therefore also in `units`.
+    """The pending changes of the *partly pending* units, whose own changes are in `units`.
 
-    These changes are stored apart, because in `units` earlier releases of nyl would count them as approved.
+    The pending changes must stay out of `units`, because earlier releases of nyl would count them as approved.
     """
     since: tuple[int, ...] = ()
     """For each entry of `changes()`, in that order, the Unix time since which the comment has shown it.
@@ -96,11 +98,11 @@ class ShownEnvironment(Struct, frozen=True):
         return [(unit, change) for unit in self.units for change in changes_in(self.displayed(unit))]
 
     def first_shown(self, last_edit: int) -> dict[tuple[str, Change], int]:
-        """Return the time for each unit and change. Without `since`, as in nyl 0.12.0, it is `last_edit`."""
+        """Return when each change was first shown. nyl 0.12.0 wrote no `since`, so its changes get `last_edit`."""
         changes = self.changes()
         if len(self.since) != len(changes):
             return dict.fromkeys(changes, last_edit)
-        # `since` is from a runner's clock, which may be ahead of GitHub's.
+        # Limit the times to `last_edit`, because `since` is from a runner's clock, which may be ahead of GitHub's.
         return {change: min(time, last_edit) for change, time in zip(changes, self.since, strict=True)}
 
     def comment_on(self, unit: str, number: int) -> PlanComment:
@@ -130,8 +132,8 @@ def replacement_targets(changes: Iterable[ResourceChange], values: ResourceValue
     """Return a short digest of the values of each resource that is replaced."""
     if not values:
         return {}
-    replaced = (change.address for change in changes if change.action is ResourceAction.REPLACE)
-    return {address: digest(values[address])[-16:] for address in replaced if address in values}
+    addresses = (change.address for change in changes if change.action is ResourceAction.REPLACE)
+    return {address: digest(values[address])[-16:] for address in addresses if address in values}
 
 
 def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str:
@@ -139,8 +141,8 @@ def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str
     sections = {section.environment: section for section in report.environments}
     environments = {}
     for name, units in _shown_by_environment(displayed).items():
-        # If only a promotion deploys the environment, the merge approves no changes in it. That must remain so even if
-        # the environment is later set to follow the branch.
+        # If only a promotion deploys the environment, the merge approves no changes in it. Omit it from the record,
+        # so that this remains true if the environment is later set to follow the branch.
         if not sections[name].awaits_promotion:
             environments[name] = _shown_environment(sections[name], units)
     if not environments:
@@ -157,26 +159,26 @@ def read_shown(comment: str) -> ShownRecord | None:
 
 
 def with_first_shown(comment: str, now: int, limit: int, *, previous_comment: str = "", last_edit: int = 0) -> str:
-    """Add to the shown record since when each change has been shown, within `limit` bytes.
+    """Fill in `since` in the comment's shown record, unless the comment would then exceed `limit` bytes.
 
     The changes in `previous_comment`, which was written at `last_edit`, keep their time. New ones get `now`.
     """
     record = read_shown(comment)
     if record is None:
         return comment
-    old_record = read_shown(previous_comment)
+    previous_record = read_shown(previous_comment)
     environments = {}
     for name, shown in record.environments.items():
-        before = old_record.environments.get(name) if old_record else None
-        earlier_times = before.first_shown(last_edit) if before and before.project == shown.project else {}
+        previous = previous_record.environments.get(name) if previous_record else None
+        earlier_times = previous.first_shown(last_edit) if previous and previous.project == shown.project else {}
         environments[name] = replace(shown, since=tuple(earlier_times.get(change, now) for change in shown.changes()))
-    dated = _SHOWN_LINE.sub(_record_line(replace(record, environments=environments)), comment)
+    with_times = _SHOWN_LINE.sub(_record_line(replace(record, environments=environments)), comment)
     # If the times make the comment too long, shrink the plan summary, because it approves nothing.
-    if len(dated.encode()) > limit and (plan_summary := read_record(dated)):
-        without_summary = dated.rstrip().removesuffix(last_line(dated))
-        dated = with_record(without_summary, plan_summary, limit)
-    # If the times do not fit, each change counts as first shown at the comment's last edit, which never approves more.
-    return dated if len(dated.encode()) <= limit else comment
+    if len(with_times.encode()) > limit and (plan_summary := read_record(with_times)):
+        without_summary = with_times.rstrip().removesuffix(last_line(with_times))
+        with_times = with_record(without_summary, plan_summary, limit)
+    # Without the times, each change counts as first shown at the comment's last edit. That never approves more.
+    return with_times if len(with_times.encode()) <= limit else comment
 
 
 def without_shown(comment: str) -> str:
@@ -190,7 +192,7 @@ def _record_line(record: ShownRecord) -> str:
 
 def _shown_environment(environment: EnvironmentReport, shown_by_unit: Mapping[str, ShownUnit]) -> ShownEnvironment:
     plans = [plan for plan in environment.units if plan.unit in shown_by_unit]
-    fully_pending_units = tuple(plan.unit for plan in plans if plan.on_base)  # The base has the same changes.
+    fully_pending_units = tuple(plan.unit for plan in plans if plan.on_base)  # `on_base` means fully pending.
     with_own_changes = [plan for plan in plans if not (plan.on_base or plan.is_uncompared)]
     own_changes = {plan.unit: shown_by_unit[plan.unit] for plan in with_own_changes}
     pending_destructions = {}

@@ -1,9 +1,9 @@
 """Build the alerts about units that need attention: a failed policy, an empty Terraform state, or a tool's warning.
 
-For example, Terraform's deprecation warning is easy to miss in a unit's collapsed details, so an alert has its title.
+For example, a Terraform deprecation warning is easy to miss in a unit's collapsed details, so an alert shows its title.
 
-Each public function returns one alert, or None. An `Outcome` has one environment's changed and leaving (removed) units,
-and `shared_units` combines a unit's equal results from several. With `qualified`, a unit is named as in `prod/db`.
+Each public function returns one alert, or None. An `Outcome` has one environment's changed and leaving (removed) units.
+`shared_units` merges a unit's equal results from several environments. With `qualified`, a name looks like `prod/db`.
 """
 
 from collections.abc import Sequence
@@ -60,14 +60,15 @@ def tool_warnings_block(outcomes: Sequence[Outcome]) -> Block | None:
     bullets = []
     for shared in shared_units(outcomes, lambda outcome: outcome.leaving_then_changed, _warning_titles):
         for title in _warning_titles(shared.unit):
+            # This alert is under a heading that lists the environments, so `label` omits them if it can.
             bullets.append(f"\n> - {shared.label}: {prose(clipped(title, _MAX_TEXT_LENGTH))}")
     if not bullets:
         return None
     text = f"> [!WARNING]\n> **{counted(len(bullets), 'tool warning')}**\n>" + "".join(bullets[:_MAX_WARNING_TITLES])
     if len(bullets) > _MAX_WARNING_TITLES:
         text += f"\n> - and {len(bullets) - _MAX_WARNING_TITLES} more"
-    before_details = Rank.APPROVALS  # A report that is too long gives space to its blocks in the order of their ranks.
-    return Block.of_text(before_details, text, if_omitted=(len(bullets), Part.WARNINGS))
+    rank = Rank.APPROVALS  # In a report that is too long, this rank gets space before the units' details.
+    return Block.of_text(rank, text, if_omitted=(len(bullets), Part.WARNINGS))
 
 
 def _warning_titles(unit: UnitReport) -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """`nyl state publish`: push the work that commands with --local have recorded only in the clone.
 
 Suppose that `nyl reconcile --local` has committed to the clone's own state refs, the *local copy*, during an outage.
-`publish` finds that `LocalWork`, and chooses a route:
+`publish` collects the unpublished commits and runs in a `LocalWork`, and then handles four cases:
 
     There is no local work           push nothing
     The remote has no state          push without the lease
@@ -51,10 +51,10 @@ class Published(Struct, frozen=True):
 def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -> Published:
     """Push local work to the remote atomically, then remove it from the local copy.
 
-    `online` is the remote's store. Its dead runs are left for a later import. Raises, without writing anything:
+    `online` is the remote's store. The remote's dead runs are left for a later import. Raises, without publishing:
 
     * NYL-LEASE-HELD: a local or remote run is in progress.
-    * NYL-LEASE-BROKEN: `nyl lease break` was used on the local lease or, without local work, on the remote's.
+    * NYL-LEASE-BROKEN: the local lease is broken, or the remote's lease is broken and there is no local work.
     * NYL-STATE-DIVERGED: the remote has lost commits.
     * NYL-PUSH-REFUSED: the remote rejected the push.
     """
@@ -63,7 +63,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     work = local_work(access, last_seen_tips)
     check_no_active_local_run(access.refs, work)
     if work.is_nothing:
-        # With local work, a broken lease must not stop the command, because that work blocks `nyl recover` here.
+        # A broken lease is an error only here. Local work blocks `nyl recover`, so it must be possible to publish it.
         check_lease_not_broken(online, request, wait)
         return Published({})
     fetched = access.fetch_tips()
@@ -87,13 +87,10 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
 
 
 def check_lease_not_broken(online: StateStore, request: "RunRequest", wait: timedelta | None) -> None:
-    """Raise NYL-LEASE-BROKEN if the remote's lease is broken, unless its dead run is imported within `wait`.
-
-    After `nyl lease break`, commands stop until `nyl recover` or a reconcile has imported the run that had the lease.
-    """
+    """Raise NYL-LEASE-BROKEN if the remote's lease is broken, unless another command imports its run within `wait`."""
     access = online.access
     if breaks_of(access.lease(access.fetch_tips())):
-        # A command that imports nothing cannot take a broken lease. So `take` waits, and then raises the error.
+        # Take the lease only to wait for it. With `imports=False`, `take` rejects a lease that is still broken.
         session = online.take(replace(request, imports=False), wait)
         session.release()
 
@@ -102,7 +99,7 @@ def _push_under_lease(access: StateAccess, session: "Session") -> Published:
     snapshot = session.snapshot
     refs = access.refs
     remote_tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
-    work = local_work(access, remote_tips)  # again, because `publish` compared with tips that may be outdated
+    work = local_work(access, remote_tips)  # Compute it again, because the last seen tips may be outdated.
     is_fast_forward = all(is_ancestor(access.repository, remote_tips[ref], [tip]) for ref, tip in work.ahead.items())
     if not is_fast_forward:
         return Published(remote_tips, has_diverged=True)
@@ -131,30 +128,30 @@ def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Publish
 
 
 def run_updates(work: LocalWork) -> list[RefUpdate]:
-    """Return the updates that publish the local copy's per-run refs.
+    """Return the updates that publish the refs of the local runs.
 
-    A dead run that awaits its import has a run ref, and a *signals ref* with the holds that were sent to it. After the
-    import, an *evidence ref* keeps its checkpoints while an uncertain unit may need them.
+    A run that awaits its import has a run ref, and a *signals ref* with the holds that were sent to it. An imported run
+    has an *evidence ref* instead, if an uncertain unit may still need its checkpoints.
     """
-    local = work.tips
-    refs = local.refs
+    local_tips = work.tips
+    refs = local_tips.refs
     refs_to_publish = {
         *map(refs.run, work.runs),
         *map(refs.signals, work.runs),
-        *map(refs.evidence, local.of_runs(RunRefKind.EVIDENCE)),
+        *map(refs.evidence, local_tips.of_runs(RunRefKind.EVIDENCE)),
     }
-    updates = [RefUpdate(ref, commit, None) for ref, commit in local.commits.items() if ref in refs_to_publish]
-    # Suppose that run A imported run B and pushed its transition commit, which marks its lease LANDED. A then died
-    # before it renamed B's run ref to an evidence ref. Publish that ref under the new name.
+    updates = [RefUpdate(ref, commit, None) for ref, commit in local_tips.commits.items() if ref in refs_to_publish]
+    # Suppose that run A imported run B, pushed its transition commit, and died before it renamed B's run ref to an
+    # evidence ref. A's lease is then LANDED, and lists B as `retired`. Publish B's run ref as the evidence ref.
     if work.lease and work.lease.state is LeaseState.LANDED:
-        runs_to_keep = work.lease.retired  # B
-        run_tips = local.of_runs(RunRefKind.RUNS)
-        updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in runs_to_keep if run in run_tips]
+        retired_runs = work.lease.retired
+        run_tips = local_tips.of_runs(RunRefKind.RUNS)
+        updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in retired_runs if run in run_tips]
     return updates
 
 
 def _delete_local_refs(access: StateAccess, published: RefTips) -> None:
-    """Delete published local refs unless they moved or are checked out. Remaining copies are harmless."""
+    """Delete the published refs from the clone, unless they moved or are checked out. Leftover refs are harmless."""
     clone_refs = EmbeddedRemote(access.repository)  # Its `push` updates this clone's refs.
     checked_out = clone_refs.checked_out(access.refs.state)
     updates = [RefUpdate(ref, None, commit) for ref, commit in published.commits.items() if ref not in checked_out]

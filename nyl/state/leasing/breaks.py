@@ -2,11 +2,12 @@
 
 Suppose that a reconcile of `dev` was killed, and its lease lasts for another hour:
 
-1. `nyl lease break` calls `break_lease`, which marks the lease as broken. A `Break` in it says who did that and why.
-2. The next run takes over the lease, imports the dead run, and records the break in its transition commit. Until
-   then, the lease's field `taken_over` lists the unrecorded breaks.
+1. `nyl lease break` calls `break_lease`, which marks the lease as broken. A `Break` in it records who did that and why.
+2. The next run takes the lease, imports the dead run, and records the break in its transition commit. Until then, the
+   break is *unrecorded*, and the new lease carries it in the list `taken_over`.
 
-If a missing, moved or diverged state prevents step 2, `nyl recover` calls `release_broken` instead.
+Step 2 fails if nyl's state is unusable, for example after its refs were deleted. The broken lease then also blocks the
+commands that would repair the state, because they import no runs. `nyl recover` deletes it with `release_broken`.
 """
 
 from collections.abc import Callable, Mapping
@@ -45,7 +46,7 @@ def break_lease(
     """Mark the lease as broken and return it, or return None if no run has the lease.
 
     `run` is the expected holder, by default the present one. `check` receives the fetched refs, and can raise to reject
-    the break. Takes two round trips. Raises NYL-LEASE-UNBREAKABLE if the lease is already broken or has another holder.
+    the break. Raises NYL-LEASE-UNBREAKABLE if the lease is already broken or has another holder.
     """
     refs = access.refs
     fetched = access.fetch_tips()
@@ -55,7 +56,7 @@ def break_lease(
         now = access.clock.now()
         lease_commit = fetched.lease
         lease = access.coordination.lease(lease_commit) if lease_commit else None
-        held_lease = _lease_to_break(refs, lease, access.coordination.runs(fetched, known={}), now)
+        held_lease = _lease_to_break(refs, lease, access.coordination.runs(fetched, known={}), now)  # no cached runs
         if held_lease is None:
             return None
         # Remember the first holder, so that a retry never breaks the lease of a run that started in the meantime.
@@ -73,12 +74,12 @@ def break_lease(
             return broken
         another_writer_won = fetched.lease != lease_commit
         refusals = 0 if another_writer_won else refusals + 1
-        access.check_refusals(refusals, result)  # Raises after a few in a row.
+        access.check_refusals(refusals, result)  # Raises if the remote keeps rejecting the push, or does not respond.
     raise contended(refs, _BREAK_TRIES)
 
 
 def _lease_to_break(refs: StateRefs, lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> Lease | None:
-    """Return the lease to break, reconstructing it for a live run whose lease ref was deleted.
+    """Return the lease to break. If a live run's lease ref was deleted, rebuild the lease from the run's record.
 
     Returns None if no run has the lease. Raises NYL-LEASE-UNBREAKABLE if the lease is already broken.
     """
@@ -104,7 +105,7 @@ def _lease_to_break(refs: StateRefs, lease: Lease | None, runs: Mapping[str, Run
 
 
 def _mark_broken(held_lease: Lease, fetched_lease: Lease | None, new_break: Break) -> Lease:
-    """Return the lease marked as broken. Earlier breaks that no state commit records yet stay in `taken_over`."""
+    """Return the lease marked as broken. It keeps one break per run, and `taken_over` has those of earlier runs."""
     earlier_breaks = tuple(previous for previous in breaks_of(fetched_lease) if previous.run != new_break.run)
     broken_lease = successor(held_lease, LeaseState.BROKEN)
     return replace(broken_lease, nonce=new_nonce(), broken=new_break, taken_over=earlier_breaks)
@@ -133,35 +134,35 @@ def _other_holder_error(refs: StateRefs, run: str, holder: Lease) -> NylError:
 
 
 def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | None) -> tuple[str, ...]:
-    """Delete a broken lease without importing its run, so that a missing, moved or diverged state can be repaired.
+    """Delete a broken lease without importing its run, so that the state can be repaired.
 
-    The dead runs keep their refs, and are imported once there is a state again. The breaks move from the lease to a run
-    record, so that this import still records them.
+    The dead runs keep their refs, and are imported after the repair. The lease's breaks move to a run record, so that
+    the import still records them. If that record cannot be pushed, the lease is deleted anyway and the breaks are lost.
 
-    Returns the IDs of those runs, or no IDs if the lease was not broken. Raises the errors of `take`, and
-    NYL-PUSH-REFUSED if the lease cannot be deleted, which leaves it broken.
+    Returns the IDs of the dead runs, or no IDs if the lease was not broken. Raises the errors of `take`. If the lease
+    cannot be deleted, it stays broken, and the error is NYL-PUSH-REFUSED.
     """
-    # 1. Take the lease. That fails if a live run has it, and otherwise finds the dead runs.
+    # 1. Take the lease, which fails if a live run has it. The `Grant` has the dead runs and this command's `position`.
     grant = take(access, request, wait)
-    taken = grant.position  # this command's new lease, and its commit
+    own_position = grant.position  # this command's new `lease`, that lease's commit, and this command's `run` record
     runs_to_import = grant.runs
     now = access.clock.now()
     committer = Committer(request.identity, now)
-    unrecorded_breaks = taken.lease.taken_over
-    if not unrecorded_breaks:
-        withdraw_quietly(access, committer, taken, runs_to_import)  # gives the lease back
+    unrecorded_breaks = own_position.lease.taken_over
+    if not unrecorded_breaks:  # The lease was not broken, so only release it again.
+        withdraw_quietly(access, committer, own_position, runs_to_import)
         return ()
     # 2. Delete the lease, and write its breaks to a run record in the same push.
     records = _records_after_break(grant, now)
     run_updates = _commit_records(access, committer, records, runs_to_import)
-    lease_deletion = RefUpdate(access.refs.lease, new=None, expected=taken.lease_commit)
+    lease_deletion = RefUpdate(access.refs.lease, new=None, expected=own_position.lease_commit)
     result = access.push([lease_deletion, *run_updates], "release")
     if not result.accepted:
-        # 3. A run that is alive after all may have moved its ref. Delete only the lease, although its breaks are lost.
+        # A run that was presumed dead may have moved its ref. Try again without the run records.
         result = access.push([lease_deletion], "release")
         # Check with a fetch, because the push may have succeeded without a response.
-        if not result.accepted and access.fetch_tips().lease == taken.lease_commit:
-            withdraw_quietly(access, committer, taken, runs_to_import)  # restores the broken lease
+        if not result.accepted and access.fetch_tips().lease == own_position.lease_commit:
+            withdraw_quietly(access, committer, own_position, runs_to_import)  # A release restores the broken lease.
             raise push_refused(access.refs, result, access.remote.description)
     return tuple(sorted({*records, *runs_to_import}))
 
@@ -170,7 +171,7 @@ def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
     """Return the dead runs' records that must be rewritten when their broken lease is deleted, by run.
 
     Without the broken lease, a run whose deadline has not passed would look alive again, so its deadline becomes `now`.
-    The newest run also receives the lease's breaks.
+    The newest run's record also receives the lease's unrecorded breaks.
     """
     runs = grant.runs
     records = {run: replace(ref.record, deadline=now) for run, ref in runs.items() if is_live(ref.record, now)}
@@ -184,9 +185,9 @@ def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
 
 
 def _record_from_lease(grant: Grant, now: Instant) -> RunRecord:
-    """Build a finished record for a previous holder that left no run ref to import, so that it can store the breaks."""
-    previous_lease = grant.replaced or grant.position.lease  # `replaced` is the lease that `take` found, if any
-    own_record = grant.position.run  # this command's record supplies the remaining fields
+    """Build a finished run record to store the breaks in, for a previous holder that left no run ref to import."""
+    previous_lease = grant.replaced or grant.position.lease  # `replaced` is the lease that `take` found, if any.
+    own_record = grant.position.run  # This command's record supplies the remaining fields.
     return replace(
         own_record,
         run=previous_lease.run,

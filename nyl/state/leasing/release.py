@@ -8,11 +8,11 @@ its *signals ref*, to which `nyl hold` pushes holds during a run. The caller cho
     is cancelled after its transition    release_keeping_unrecorded_holds  deleted  kept if the transition lacks a hold
     is cancelled with progress or holds  release_for_import                kept     kept if it has a hold
 
-A *late hold* arrives after the run's last fetch. It moves the signals ref, so that the push fails instead of losing it.
-`release_for_import` then pushes again and keeps that ref. The other methods leave all refs as they are.
+A *late hold* arrives after the run's last fetch. It moves the signals ref, so a push that would delete that ref fails.
+If the method keeps the signals ref or the run ref, it pushes again and keeps the hold. Otherwise, it changes no refs.
 
-If the run took over after `nyl lease break`, and ends without the transition commit that records the break, the push
-restores the broken lease instead of deleting it. The next run then records the break.
+Suppose that the run took the lease after `nyl lease break`, and ends without the transition commit that records the
+break. The push then restores the broken lease instead of deleting the lease, so that the next run records the break.
 """
 
 from collections.abc import Mapping
@@ -46,7 +46,7 @@ class Released(Struct, frozen=True):
 class LeaseRelease:
     """Releases a run's lease. The caller updates the public attributes when it pushes a transition commit.
 
-    `own.position` has the commits at which the run expects its refs. `grant` has what it fetched with the lease.
+    `own` tracks the run's holds, and the `position` at which it expects its refs. `grant` is from taking the lease.
     """
 
     def __init__(self, access: StateAccess, own: OwnRefs, grant: Grant) -> None:
@@ -54,7 +54,7 @@ class LeaseRelease:
         self._own_refs = own
         self._grant = grant
         self.has_committed = False
-        """Whether the transition commit was pushed. From then on the lease blocks no other run."""
+        """Whether the transition commit was pushed. From then on, the lease blocks no other run."""
         self.imported_refs = Consumed()
         """The refs of the dead runs that this run has imported, to delete together with its own."""
         self.committed_holds: Mapping[str, Hold] = {}
@@ -62,7 +62,7 @@ class LeaseRelease:
         self.is_released = False
 
     def release_and_delete_refs(self, handover: Handover | None = None) -> Released:
-        """Release the lease, and delete the run and signals refs. If new holds have arrived, change nothing.
+        """Release the lease, and delete the run and signals refs. If late holds have arrived, only return them.
 
         If the command continues with another environment, `handover` adds that environment's lease to the same push.
         """
@@ -71,22 +71,22 @@ class LeaseRelease:
         return Released(late_holds=_new_holds(known_holds, self._own_refs.holds), ended=is_released)
 
     def release_keeping_unrecorded_holds(self) -> Released:
-        """Release the lease and delete the run ref. Keep the signals ref for holds that the transition lacks."""
+        """Release the lease and delete the run ref. Keep the signals ref if the transition commit lacks a hold."""
         unrecorded_holds = _new_holds(self.committed_holds, self._own_refs.holds)
-        # If a hold prevents this, the refs can stay: after the transition commit, the lease blocks no other run.
+        # If a late hold prevents the release, the refs can stay, because the lease no longer blocks other runs.
         self._release(keep_run_ref=False, keep_signals=bool(unrecorded_holds))
         return Released()
 
     def release_for_import(self) -> Released:
         """Release the lease, but keep the run ref, marked finished, and any holds for the next run to import."""
-        # This always releases or raises, because a new hold only makes it keep the signals ref.
+        # `_release` never returns False here, because a late hold cannot prevent a release that keeps the run ref.
         self._release(keep_run_ref=True, keep_signals=bool(self._own_refs.holds))
         return Released()
 
     def _release(self, *, keep_run_ref: bool, keep_signals: bool, handover: Handover | None = None) -> bool:
         if keep_run_ref:
             final_position = self._own_refs.write_finished_run()
-            new_run_commit = final_position.run_tip  # the commit that was just written
+            new_run_commit = final_position.run_tip  # the commit that marks the run as finished, not yet pushed
         else:
             final_position = self._own_refs.position
             new_run_commit = None  # deletes the run ref
@@ -104,7 +104,7 @@ class LeaseRelease:
         sent_lease_commits = set[str | None]()
         unexplained_failures = 0
         for _ in range(_RELEASE_ATTEMPTS):
-            # 1. Push. Unless a broken lease must be restored, `restored` is None, which deletes the lease.
+            # 1. Push. `restored` is the commit that restores a broken lease. Usually it is None, which deletes the ref.
             restored = write_lease_to_restore(self._access, own_refs.committer, own_refs.position, self._grant.runs)
             sent_lease_commits.add(restored)
             updates = self._own_updates(restored, new_run_commit, keep_signals or own_refs.holds != known_holds)
@@ -112,21 +112,21 @@ class LeaseRelease:
             result = handover.release(self._access, updates) if handover else self._access.push(updates, "release")
             if own_refs.is_confirmed_by(result):
                 return True
-            # 2. Fetch, because only the response may have been lost.
+            # 2. Fetch, because the push may have succeeded although its response was lost.
             fetched = self._access.fetch_tips()
             if self._shows_release(fetched, new_run_commit, sent_lease_commits):
                 return True
-            # 3. Prepare the next attempt. A late hold is safe if the signals ref stays, or the run awaits an import.
-            have_refs_moved = own_refs.catch_up(fetched)  # also adds late holds to `own_refs.holds`
+            # 3. Prepare the next attempt. It can keep a late hold only if the signals ref or the run ref is to stay.
+            have_refs_moved = own_refs.catch_up(fetched)  # This also adds late holds to `own_refs.holds`.
             can_keep_holds = keep_signals or new_run_commit is not None
             if own_refs.holds != known_holds and not can_keep_holds:
                 return False
             unexplained_failures = 0 if have_refs_moved else unexplained_failures + 1
-            check_refusals(self._access, unexplained_failures, result)  # Raises after a few in a row.
+            check_refusals(self._access, unexplained_failures, result)  # Raises if another attempt cannot help.
         raise contended(self._access.refs, _RELEASE_ATTEMPTS)
 
     def _shows_release(self, fetched: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
-        """Check whether a fetch shows that the lease is released, although no response has said so."""
+        """Return whether the fetched refs show that the lease is released."""
         position = self._own_refs.position
         # After the transition commit, another run may take the lease. Any change of the ref then counts as a release.
         if self.has_committed and fetched.lease != position.lease_commit:
