@@ -1,8 +1,8 @@
-"""Check a preview's name and record, and read the states whose resources it must not take.
+"""Describe a preview, and keep it from taking the name or the resources of another environment.
 
-Before `nyl preview up` creates `pr-7`, `check_name` checks that no environment has that name. A preview's branch is
-unreviewed and may edit or delete any Environment, and so hide the owner of a name or resource. `check_name` and
-`hidden_states` therefore read the default branch's declarations and the states on the remote too.
+A preview runs from an unreviewed branch. Suppose that this branch deletes the Environment `prod`. The checkout then
+*hides* prod: it no longer shows that the name and prod's resources have an owner. `check_name` and `hidden_states`
+therefore also read the default branch's Environments and the states on the remote.
 """
 
 from nyl.core.codes import Code
@@ -18,13 +18,13 @@ from nyl.state.model.snapshot import StateSnapshot
 
 
 def describe_preview(snapshot: StateSnapshot) -> PreviewReport:
-    """Return a preview's record with its links. Sensitive outputs are not stored, and so cannot become links."""
+    """Return a preview's report. Its links are the units' `url` outputs that start with `https://`."""
     record = snapshot.record.preview
     links = {}
     assert record is not None
     for unit, observed in sorted(snapshot.observed.items()):
         receipt = observed.receipt
-        # `secret_ranges` lists the outputs that contain a secret.
+        # A link must not reveal a secret. Receipts omit sensitive outputs, and list other secrets in `secret_ranges`.
         url = receipt.outputs.get("url") if receipt and "url" not in receipt.secret_ranges else None
         if isinstance(url, str) and url.startswith("https://"):
             links[unit] = url
@@ -32,7 +32,7 @@ def describe_preview(snapshot: StateSnapshot) -> PreviewReport:
 
 
 def check_unchanged(environment: Environment, snapshot: StateSnapshot) -> None:
-    """Raise NYL-PREVIEW-CHANGED if the preview has another source commit than when it was opened."""
+    """Raise NYL-PREVIEW-CHANGED if the preview's source commit changed after this command loaded `environment`."""
     record = snapshot.record.preview
     if record is None or record.source_commit != environment.source.commit:
         raise changed_error(environment.name, "updated")
@@ -67,39 +67,38 @@ def check_name(states: States, name: str) -> None:
 
 
 def states_outside_checkout(states: States, own: str) -> dict[str, ReadState | NylError]:
-    """Read the `hidden_states` and the other previews, whose claims the preview named `own` must not take.
+    """Read the states whose claims the preview named `own` must respect: the other previews and the `hidden_states`.
 
-    The keys are labels for messages. An unreadable preview is left out, so that it blocks no other.
+    The keys are labels for messages. An unreadable preview is left out, so that it cannot block all other previews.
     """
-    states.batch_all()  # one fetch for all states
+    states.batch_all()  # Fetch all states together.
     previews = states.previews().items()
-    found: dict[str, ReadState | NylError] = {
+    other_previews: dict[str, ReadState | NylError] = {
         f"preview {name}": state for name, state in previews if name != own and not isinstance(state, NylError)
     }
-    return found | hidden_states(states)
+    return other_previews | hidden_states(states)
 
 
 def hidden_states(states: States) -> dict[str, ReadState | NylError]:
-    """Read the states that the checkout may hide by editing or deleting an Environment.
+    """Read the states of the environments that the checkout may hide. The keys are labels for messages.
 
-    These are the states of the default branch's Environments, and all states on default refs (`nyl/<name>/desired`),
-    except those that the checkout declares too. The keys are labels for messages.
-
-    If the default branch declares an environment whose state exists but cannot be read, the value is that error. Any
-    other missing or unreadable state is left out.
+    These are the states of the default branch's Environments, and all states on default refs like `nyl/prod/desired`.
+    A state is not hidden if the checkout declares an Environment with the same name and the same state location.
     """
-    states.batch_all()  # one fetch for all states
-    declared = states.workspace.worktree.declared
+    states.batch_all()
+    in_checkout = states.workspace.worktree.declared
     found: dict[str, ReadState | NylError] = {}
     on_default_branch = {(each.name, each.state) for each in _default_branch_environments(states.workspace)}
     for name, location in {*on_default_branch, *states.default_locations().items()}:
-        if name in declared and declared[name].state == location:
+        if name in in_checkout and in_checkout[name].state == location:
             continue
         label = f"{name} on {location.desired_ref}"
         store = states.open_unchecked_at(name, location)
         try:
             found[label] = store, store.read(cached=True)
         except NylError as error:
+            # If the default branch declares the environment and its state exists, return the error, because that state
+            # may have claims. Any other state that cannot be read is left out.
             if (name, location) in on_default_branch and error.diagnostic.code is not Code.STATE_MISSING:
                 found[label] = error
     return found
@@ -111,6 +110,6 @@ def _default_branch_environments(workspace: Workspace) -> tuple[Environment, ...
 
 
 def default_branch_projects(workspace: Workspace) -> list[Project]:
-    """Return one project, that of the default branch without previews, or none if that branch does not exist."""
+    """Return the default branch's project without its previews, in a list that is empty if the branch is missing."""
     remote = SourceRemote(workspace)
     return [workspace.partial_project_at(tip).with_previews({}) for tip in remote.tips(remote.default_pattern).values()]

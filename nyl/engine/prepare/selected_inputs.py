@@ -1,11 +1,11 @@
 """Select the files that a unit reads, without hashing them.
 
-A driver declares groups of globs (`InputFiles`), such as `vpc/*.tf`. Each group applies to one *source*: the run's
-source commit, whose key is MAIN, or the commit of a spec field, whose key is a JSON pointer such as `/source`.
-A group with `ignore` files, such as .dockerignore, lists literal directories instead, such as an image's build context.
+A unit reads from *sources*, which are commits. The run's source commit has the *source ID* MAIN. A spec field such as
+`source: {path: vpc, revision: v1}` adds the commit `v1`, whose source ID is the JSON pointer of that field, `/source`.
 
-`select_inputs` first matches the globs. It then lets the driver *discover* further files, such as a local module that
-`main.tf` calls. A discovered file is *required* if the unit reads it, and *possible* if the unit may read it.
+The unit's driver declares *groups* of globs (`InputFiles`), such as `*.tf`, each for one source. `select_inputs` first
+matches the globs. It then lets the driver *discover* further files, such as a local module that `main.tf` calls.
+A discovered file is *required* if the unit certainly reads it, and *possible* if the unit may read it.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -27,7 +27,7 @@ class InputSelection(Struct):
     """A unit's input files, before they are hashed."""
 
     by_source: dict[str, dict[str, MatchedFile]] = {}
-    """The files by source, and then by path."""
+    """The files by source ID, and then by path."""
     ignore_files: list[tuple[str, MatchedFile]] = []
     """Files such as .dockerignore, with their sources. They are checked out even if they are not in `by_source`."""
     possible: set[tuple[str, str]] = field(default_factory=set)
@@ -36,15 +36,15 @@ class InputSelection(Struct):
     """Whether the unit gets *private* checkouts, which contain only these files, instead of complete clones."""
     warnings: list[Diagnostic] = []
     unused: set[tuple[str, str]] = field(default_factory=set)
-    """The sources and paths of matched files that cannot affect the unit. They are recorded, but are not in the key."""
+    """The sources and paths of matched files that the unit never reads. The execution key leaves them out."""
     has_outside_inputs: bool = False
-    """Whether the driver discovered inputs that are not in the commit."""
+    """Whether the unit's plan also reads data that is not in the commit, such as another unit's Terraform state."""
     exclusion: Exclusion | None = None
     """A setting in the unit's files that forbids executing it, such as Terragrunt's `exclude` block."""
 
     @property
     def files(self) -> list[tuple[str, MatchedFile]]:
-        """The files with their sources, in the order of the execution key."""
+        """The files with their sources, in the order in which the execution key hashes them."""
         return [(source, found[path]) for source, found in self.by_source.items() for path in sorted(found)]
 
 
@@ -54,13 +54,13 @@ def select_inputs(
     contents: Mapping[str, CommitContent],
     tree_of: Callable[[CommitContent], SourceTree],
 ) -> InputSelection:
-    """Select a unit's input files. Raises NYL-SOURCE-INPUT for an unmatched glob or an unusable file."""
+    """Select a unit's files from the sources in `contents`. Raises NYL-SOURCE-INPUT for an unusable glob or file."""
     selection = InputSelection(is_private=inputs.private)
     paths_by_glob: dict[str, dict[str, tuple[str, ...]]] = {source: {} for source in contents}
     for group in inputs.files:
         content = contents[group.source]
         found = selection.by_source.setdefault(group.source, {})
-        ignore_file = content.first_file(group.ignore)  # The first one that exists applies.
+        ignore_file = content.first_file(group.ignore)  # Only the first ignore file that exists applies.
         if ignore_file is not None:
             selection.ignore_files.append((group.source, ignore_file))
         for glob, matched in _match_globs(group, content, tree_of(content), ignore_file).items():
@@ -72,15 +72,15 @@ def select_inputs(
         excluded = _excluded_paths(content, globs=paths_by_glob[source])
         return DeclaredSource(tree_of(content), content.folder, paths_by_glob[source], excluded)
 
-    def discover(group: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
-        # The driver's hook receives the matches in the source that it searches, and those in the source commit.
+    def run_discovery(group: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
+        # The hook receives the files that matched in the group's source, and those that matched in the source commit.
         discovered = hook(matches_in(group.source), matches_in(MAIN))
         _add_discovered(selection, unit, group, contents, discovered)
 
     for group in inputs.files:
         if group.discover is not None:
             # `call_driver_hook` reports an exception in the driver's code as NYL-DRIVER-INVALID.
-            call_driver_hook(unit.rendered, "the input files", partial(discover, group, group.discover))
+            call_driver_hook(unit.rendered, "the input files", partial(run_discovery, group, group.discover))
     return selection
 
 
@@ -90,8 +90,8 @@ def _match_globs(
     """Return each glob's files, without those that a later `!` glob excludes."""
     matches: dict[str, tuple[MatchedFile, ...]] = {}
     for glob in group.globs:
-        excluded = None if _lists_directories(group) else content.excluded_by(glob)
-        if excluded is None:  # Only a `!` glob excludes files. A directory or any other glob selects them.
+        paths_to_remove = None if _lists_directories(group) else content.excluded_by(glob)
+        if paths_to_remove is None:  # This is not a `!` glob, so it selects files.
             matches[glob] = _match_glob(glob, group, content, tree, ignore_file)
             continue
         if not matches:
@@ -101,7 +101,7 @@ def _match_globs(
                 "list it after the globs that select files, such as '**'",
             )
         for earlier, matched in matches.items():
-            matches[earlier] = tuple(file for file in matched if file.path not in excluded)
+            matches[earlier] = tuple(file for file in matched if file.path not in paths_to_remove)
         matches[glob] = ()
     return matches
 
@@ -142,8 +142,8 @@ def _add_discovered(
     selection.exclusion = selection.exclusion or found.exclusion
     source = group.source
     content = contents[source]
-    # Sources at the same commit share a checkout, so the unit already gets a file that one of them has selected.
-    # Listing it under this source too would only change the execution key.
+    # If another source at the same commit has selected a file, skip the file. The two sources share a checkout, so the
+    # unit gets the file anyway, and listing it twice would only change the execution key.
     already_selected: set[str] = set()
     for other, selected in selection.by_source.items():
         if contents[other].repository is content.repository and contents[other].commit == content.commit:
@@ -152,7 +152,7 @@ def _add_discovered(
         if path in found.required:
             selection.by_source[source][path] = content.file(path, group.submodules)
         elif group.submodules and path in content.entries.submodules:
-            # Earlier nyl versions left such a submodule out of the key, so adding it would run the unit again.
+            # Only warn, because older nyl releases left a possible submodule out, and adding it would rerun the unit.
             selection.warnings.append(untracked_warning(unit, _untracked_submodule(path)))
         else:
             selection.possible.add((source, path))
@@ -170,7 +170,7 @@ def _add_discovered(
 
 
 def skipped_submodules(group: InputFiles, content: CommitContent) -> Iterator[tuple[str, list[str]]]:
-    """Yield each glob that could match inside submodules which are neither selected nor excluded, with their paths."""
+    """Yield each glob with the submodules that it reaches into, unless the group selects or excludes them."""
     if _lists_directories(group) or not content.entries.submodules:
         return
     selected_or_excluded = content.selected_paths(group.globs) | _excluded_paths(content, group.globs)
@@ -185,6 +185,7 @@ def untracked_warning(unit: CheckedUnit, error: NylError) -> Diagnostic:
 
 
 def _lists_directories(group: InputFiles) -> bool:
+    """Return whether `globs` are literal directories that an ignore file filters, such as an image's build context."""
     return bool(group.ignore)
 
 

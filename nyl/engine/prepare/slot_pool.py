@@ -1,9 +1,8 @@
 """Provide the *slots* in which units run: working directories that serve one unit at a time, and keep their checkouts.
 
-A command opens one `slot_pool`. To run a unit, it takes a free slot with `SlotPool.slot`, and `Slot.prepare` resets
-that slot to the unit's checkouts. Suppose that `db` has `source: {path: vpc, revision: v1}`. It reads two *sources*:
-the run's source commit, whose key is MAIN, and `v1`, whose key is the JSON pointer of that field in the spec. The
-result is like `{MAIN: Path("slot-0/0"), "/source": Path("slot-0/1")}`.
+To run `db`, a command takes a free slot with `SlotPool.slot`. `Slot.prepare` then checks out the unit's *sources*, the
+commits that it reads. The run's source commit has the ID MAIN. If `db` has `source: {path: vpc, revision: v1}`, `v1` is
+a second source, whose ID is the JSON pointer of that field. The result is `{MAIN: slot-0/0, "/source": slot-0/1}`.
 """
 
 import os
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
 
 
 _MIN_FREE_BYTES = 64 << 20
-"""With less disk space, a checkout is not kept for the next unit."""
+"""If the disk has less free space than this, a slot's checkouts are not kept for the next unit."""
 
 
 @contextmanager
@@ -34,12 +33,12 @@ def slot_pool(count: int, environ: Mapping[str, str]) -> Iterator["SlotPool"]:
     """Provide slots in a temporary directory that is created on first use."""
     with ExitStack() as stack:
 
-        def folder() -> Path:
+        def make_folder() -> Path:
             from nyl.core.process.scratch import scratch_folder
 
             return stack.enter_context(scratch_folder("slots"))
 
-        pool = SlotPool(folder, count, environ)
+        pool = SlotPool(make_folder, count, environ)
         stack.callback(pool.close)
         yield pool
 
@@ -55,12 +54,12 @@ class Slot(Struct):
     def prepare(
         self, unit_checkouts: UnitCheckouts, *, all_submodules: bool = True, check_filters: bool = True
     ) -> dict[str, Path]:
-        """Reset the slot to a unit's checkouts. Return the project's directory in each source's checkout.
+        """Check out a unit's sources. Return the project's directory in each checkout, by source ID.
 
         Without `all_submodules`, only the submodules among the unit's inputs are checked out. With `check_filters`,
         raises NYL-SOURCE-INPUT if a Git filter has left an input file encrypted.
         """
-        requests = enumerate(unit_checkouts.layout.requests)  # One per commit, which several sources may share.
+        requests = enumerate(unit_checkouts.layout.requests)  # Sources at the same commit share a request.
         roots = [self._checkout(index, request, all_submodules, check_filters) for index, request in requests]
         root_by_source = {source: roots[index] for source, index in unit_checkouts.layout.places.items()}
         return {source: root / unit_checkouts.contents[source].folder for source, root in root_by_source.items()}
@@ -75,15 +74,15 @@ class Slot(Struct):
 
     def free_space(self) -> None:
         """Remove the checkouts if the disk is nearly full, so that the unit's result can be recorded."""
-        with suppress(OSError):  # an error here must not replace that result
+        with suppress(OSError):  # An error here must not hide the unit's result.
             if shutil.disk_usage(self.folder).free < _MIN_FREE_BYTES:
                 for checkout in self.checkouts.values():
                     checkout.close()
                 self.checkouts.clear()
-                self._reset_empty_directory("")  # A unit without a checkout may have written files there.
+                self._reset_empty_directory("")  # A unit that ran in the empty directory may have written files.
 
     def _checkout(self, index: int, request: CheckoutRequest, all_submodules: bool, check_filters: bool) -> Path:
-        needs_no_files = request.paths == ()  # None stands for the whole commit.
+        needs_no_files = request.paths == ()  # If `paths` is None instead, the unit needs the whole commit.
         if needs_no_files:
             return self._reset_empty_directory(request.content.folder)
         key = _checkout_key(index, request)
@@ -93,15 +92,16 @@ class Slot(Struct):
             directory = self.folder / str(len(self.checkouts))
             self.checkouts[key] = ReusableCheckout(directory, request.content.repository, self.environ)
         repository_and_submodules = request.available_repositories(all_submodules=all_submodules)
-        # A Git filter such as git-crypt changes files on checkout. The unit gets its settings and its output.
+        # Add the settings of Git filters such as git-crypt, for the unit's own Git commands. Then run those filters.
         repositories = request.with_filter_settings(repository_and_submodules)
-        filtered_files = request.replaced_files(repositories)
+        filter_output_by_path = request.replaced_files(repositories)
         if check_filters:
-            request.check_inputs(filtered_files)
-        paths = request.paths_with_attributes  # Includes the .gitattributes files that apply to the requested paths.
-        return self.checkouts[key].reset(request.content.commit, paths, repositories, filtered_files)
+            request.check_inputs(filter_output_by_path)
+        paths = request.paths_with_attributes  # The requested paths, and the .gitattributes files above them.
+        return self.checkouts[key].reset(request.content.commit, paths, repositories, filter_output_by_path)
 
     def _reset_empty_directory(self, project_folder: str) -> Path:
+        """Recreate the directory that replaces a checkout for a source from which the unit needs no files."""
         from nyl.git.worktree.scans import remove
 
         root = self.folder / "empty"
@@ -145,7 +145,7 @@ class SlotPool:
             yield slot
 
     def secondary(self) -> "SlotPool":
-        """Return a separate pool for policies. A unit holds its slot while its policy runs, so none may be free."""
+        """Return a second pool for policies. A unit keeps its slot while its policy runs, so one pool can deadlock."""
         with self._lock:
             self._secondary = self._secondary or SlotPool(self._make_folder, self._count, self._environ)
             return self._secondary
@@ -158,5 +158,5 @@ class SlotPool:
 
 
 def _checkout_key(index: int, request: CheckoutRequest) -> tuple[int, Path, bool]:
-    # A checkout of only some paths has a separate directory, so that it does not discard that of the whole commit.
+    # The key includes `is_full`, so that a checkout of a few paths does not replace the checkout of a whole commit.
     return index, request.content.repository.common_dir, request.is_full

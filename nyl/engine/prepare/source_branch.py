@@ -1,10 +1,10 @@
-"""Find the branch of a source commit, and the newer commits on it.
+"""Find the newer commits on a source commit's branch, for example to detect that a CI job is outdated.
 
-A commit can be on several protected refs, so they are fetched and searched in groups, the likeliest first. Suppose that
-`main` and `release/*` are protected, and a job runs at commit A of `release/1`:
+A commit can be on several *protected refs*, the refs from which an environment may deploy. `newer_tips` searches them
+in groups, and stops at the first group that contains the commit. Suppose that a job runs at commit A of `release/1`:
 
 1. The first group is the checkout's branch. If `release/1` has moved on to B, the result is B.
-2. If that branch was merged and deleted, the second group has all protected refs. The result is then the tip of `main`.
+2. If `release/1` was merged and deleted, the second group has the other protected refs. The result is `main`'s tip.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -19,20 +19,20 @@ from nyl.project.resources import Environment
 def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_of: str | None) -> dict[str, str]:
     """Fetch the tips that are ahead of a commit on its branch, such as `{B: "refs/heads/release/1"}`.
 
-    `as_of` is the state commit that the run has read. A ref that was fetched earlier than that state is fetched again,
-    because the state may record the deployment of a newer commit.
+    `as_of` is the commit of nyl's state that the run has read. If a ref was fetched before the state was read, it is
+    fetched again, because another job may have deployed a newer commit of that ref in between.
     """
     for group in _candidate_tip_groups(remote, environment, commit, as_of):
         refs_at_commit = {ref for ref, tip in group if tip == commit}
         other_tips = [(ref, tip) for ref, tip in group if tip != commit]
         if refs_at_commit:
-            # If `main` points to the commit, that is its branch, so ignore other refs. Still keep other tips of `main`:
-            # offline, the group has both the local `main` and the fetched one, which may be ahead.
+            # If `main` points to the commit, `main` is the commit's branch, so ignore the other refs. `main` can appear
+            # in the group a second time with a newer tip, which is kept.
             other_tips = [(ref, tip) for ref, tip in other_tips if ref in refs_at_commit]
         ahead = {tip: ref for ref, tip in other_tips if precedes(remote.repository, remote.refs, commit, tip, refs=())}
         group_contains_commit = bool(refs_at_commit or ahead)
         if group_contains_commit:
-            # `has_commit` fetches the tip's files, which are still missing if its branch only matches a glob.
+            # `has_commit` also fetches the tip's files. A branch that was found through a glob has only been listed.
             return {tip: ref for tip, ref in ahead.items() if remote.has_commit(tip)}
     return {}
 
@@ -50,24 +50,24 @@ def likeliest_refs(remote: SourceRemote, environment: Environment, commit: str) 
 def _candidate_tip_groups(
     remote: SourceRemote, environment: Environment, commit: str, as_of: str | None
 ) -> Iterator[list[tuple[str, str]]]:
-    """Yield groups of (ref, tip) pairs that may be a commit's branch. Each is fetched only when it is needed."""
+    """Yield groups of (ref, tip) pairs, each fetched on demand. Offline, a ref can have a local and a fetched tip."""
 
-    def read(refs: Sequence[str]) -> list[tuple[str, str]]:
+    def fetch_tips(refs: Sequence[str]) -> list[tuple[str, str]]:
         if len(refs) > 1:
-            remote.current_tips(*refs, as_of=as_of)  # one fetch for all
+            remote.current_tips(*refs, as_of=as_of)  # Prefetch all refs in one round trip.
         return [(ref, tip) for ref in refs for tip in remote.current_tips(ref, as_of=as_of)]
 
-    # An environment with `spec.source.revision` follows only that.
+    # If `spec.source.revision` is set, it is the only candidate. If a branch and a tag share that name, use the branch.
     if (revision := environment.source.revision) is not None:
         yield [(revision, tip) for tip in remote.revision_tips(revision, as_of)[:1]]
         return
-    yield read(likeliest_refs(remote, environment, commit))
-    # Next, try protected refs such as `main`. If none is at the commit, add those matching a glob like `release/*`.
+    yield fetch_tips(likeliest_refs(remote, environment, commit))
+    # The second group has refs such as `main`. If none points to the commit, add the matches of globs like `release/*`.
     patterns = protected_patterns(remote, environment)
-    tips = read([pattern for pattern in patterns if "*" not in pattern])
+    tips = fetch_tips([pattern for pattern in patterns if "*" not in pattern])
     if all(tip != commit for _, tip in tips):
         tips += remote.matching_tips([pattern for pattern in patterns if "*" in pattern]).items()
-    # A tag or pull request protects its own commit, but no run follows it to a newer one.
+    # A tag or a pull request's ref counts only if it points to the commit, because runs follow only branches.
     yield [(ref, tip) for ref, tip in tips if tip == commit or _is_branch(ref)]
 
 

@@ -1,7 +1,7 @@
 """Select an environment's source commit.
 
-Suppose that `prod` has `source: {revision: stable}`. `watch_sources` *watches* `stable`: it adds it to the first fetch,
-which thus serves all environments. `decide_source` then returns the commit that `stable` points to:
+Suppose that `prod` has `source: {revision: stable}`. `watch_sources` first *watches* `stable`, which adds that ref to
+the command's first fetch. `decide_source` then returns the commit that `stable` points to. These are all the cases:
 
 | The environment has | Source commit | Must be on |
 | --- | --- | --- |
@@ -11,8 +11,8 @@ which thus serves all environments. `decide_source` then returns the commit that
 | `fromPromotion` (`promoted_source`) | The promoted commit | A protected ref |
 | None of these | HEAD | A protected ref |
 
-The *protected refs* are `spec.protectedRefs`, or else the default branch. `allowUnprotectedSource` turns their check
-off, except in the second row.
+The *protected refs* are `spec.protectedRefs`, or else the default branch. With `allowUnprotectedSource`, the last
+column applies only in the second row.
 """
 
 from collections.abc import Iterable, Iterator
@@ -45,20 +45,20 @@ class Source(Struct, frozen=True):
     override: str | None = None
     snapshot: WorktreeSnapshot | None = None
     is_proposal: bool = False
-    """Whether the commit is only planned, never deployed. That includes a base branch, which has no `proposal`."""
+    """Whether the commit is only planned, and never deployed, such as a pull request or the tip of its base branch."""
     promotion: PromotionRecord | None = None
     """The record of the promotion that supplied the commit, if any."""
     proposal: Proposal | None = None
-    """The pull request or push that the command was asked to plan, if this is its commit."""
+    """The pull request or push that the command plans. The `Source` of its base branch has None here."""
 
     @property
     def revision(self) -> str:
-        """The revision recorded in desired documents."""
+        """The revision that nyl's state records for the units."""
         return self.snapshot.ref if self.snapshot else self.commit
 
     @property
     def tip(self) -> str:
-        """The source's last commit in Git history: `commit`, or with --worktree the HEAD under the snapshot."""
+        """The same as `commit`, except with --worktree, where it is the commit on which the snapshot is based."""
         return (self.snapshot.base if self.snapshot else None) or self.commit
 
     @property
@@ -76,7 +76,7 @@ class Source(Struct, frozen=True):
 
     @property
     def details(self) -> dict[str, object]:
-        """The transition summary's fields for an overridden source."""
+        """The fields that --source and --worktree add to the message of the transition commit."""
         override = {"revision": self.override, "commit": self.commit} if self.override is not None else None
         fields = {"sourceOverride": override, "worktreeSource": self.worktree}
         return {name: value for name, value in fields.items() if value is not None}
@@ -89,12 +89,13 @@ def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> 
         return
     default_branch = remote.default_pattern
     if workspace.config.secrets.uses_sops:
-        remote.watch([default_branch, *remote.branch_names])  # These branches may have a newer SOPS file.
+        # A run checks that its secrets are not older than those on the default branch and on the checkout's branch.
+        remote.watch([default_branch, *remote.branch_names])
     for environment in environments:
         revision = environment.source.revision
         remote.watch(() if environment.allow_unprotected_source else protected_patterns(remote, environment))
         if revision is not None:
-            # An old job is stopped if `spec.source` has since changed on the default branch.
+            # Watch the revision. Also watch the default branch, so that a late CI job can detect a new `spec.source`.
             remote.watch([default_branch], revision=revision)
 
 
@@ -106,7 +107,6 @@ def decide_source(workspace: Workspace, environment: Environment, override: str 
     if override is not None:
         source = Source(remote.revision(override), override)
     elif declared.commit is not None and declared.revision is not None:
-        # A pinned commit must be on its revision or on a protected ref, even with `allowUnprotectedSource`.
         source = Source(remote.pinned(declared.commit, declared.revision))
         require_reachable(remote, environment, source.commit, revisions=[declared.revision])
         return source
@@ -143,7 +143,7 @@ def head_commit(workspace: Workspace) -> str:
 
 
 def as_squashed(workspace: Workspace, source: Source) -> str:
-    """Return a proposal as a single commit on top of its base. Any other source commit is returned unchanged.
+    """Squash the commits of `source.proposal` onto its base. Without a proposal or a base, return `source.commit`.
 
     Suppose that one commit of a branch gives a unit `deletionPolicy: Retain`, and the next removes the unit. A squash
     merge loses that setting, so the plan must not rely on it.
@@ -159,7 +159,7 @@ def as_squashed(workspace: Workspace, source: Source) -> str:
 
 
 def allowed_tips(workspace: Workspace, environment: Environment) -> Iterator[str]:
-    """Yield the commits that an environment may deploy: its source commit, if valid, then each allowed ref's tip."""
+    """Yield the commits that an environment may deploy: its source commit, if valid, and each allowed ref's tip."""
     remote = SourceRemote(workspace)
     with suppress(NylError):
         commit = decide_source(workspace, environment, override=None).commit
@@ -168,7 +168,7 @@ def allowed_tips(workspace: Workspace, environment: Environment) -> Iterator[str
     patterns = protected_patterns(remote, environment)
     if environment.allow_unprotected_source:
         patterns += ("refs/heads/*",)
-    named = remote.tips(*(pattern for pattern in patterns if "*" not in pattern))
-    yield from filter(None, map(remote.objects.resolve, named.values()))
-    matching = remote.matching_tips([pattern for pattern in patterns if "*" in pattern])
-    yield from filter(remote.has_commit, matching.values())
+    literal_tips = remote.tips(*(pattern for pattern in patterns if "*" not in pattern))
+    yield from filter(None, map(remote.objects.resolve, literal_tips.values()))
+    glob_tips = remote.matching_tips([pattern for pattern in patterns if "*" in pattern])
+    yield from filter(remote.has_commit, glob_tips.values())

@@ -1,7 +1,10 @@
 """Open and read the states of a project's environments and previews.
 
-For example, `nyl status -e dev` calls `States(workspace).read(dev)`. That returns a `StateStore`, which accesses the
-refs of dev, and a `StateSnapshot` of their content. A state's *location* is its repository and refs.
+For example, `nyl status -e dev` calls `States(workspace).read(dev)`. That returns a `StateStore`, which accesses dev's
+refs, and a `StateSnapshot` of their content. A state's *location* is its repository and refs.
+
+To save round trips, every fetch also gets the states of the other environments in the *batch*, if they are in the same
+repository. `set_batch` and `batch_all` choose those environments.
 
 With --local, a command works offline on a *local copy* of the state. Its commits there are *unpublished work* until
 `nyl state publish` pushes them.
@@ -39,7 +42,7 @@ _COORDINATION_REFS = f"{_WILDCARD_LOCATION.coordination_prefix}/*"
 _DEFAULT_REFS = RefPatterns(
     tips=(_WILDCARD_LOCATION.desired_ref, _WILDCARD_LOCATION.observed_ref), complete=(_COORDINATION_REFS,)
 )
-"""The refs of every state at a default location. Only the leases and run refs are always fetched with their history."""
+"""The refs of all states at a default location. `tips` are fetched without their history, and `complete` with it."""
 _PREVIEW_PATTERNS = RefPatterns(tips=(f"{PREVIEW_REFS}*",), complete=(_COORDINATION_REFS,))
 
 ReadState = tuple[StateStore, StateSnapshot]
@@ -60,9 +63,8 @@ class States(Struct, dict=True):
     workspace: Workspace
     _stores: dict[str, StateStore] = {}
     _batch: frozenset[str] = frozenset()
-    """The environments whose refs are added to every fetch from their repository, to save round trips."""
     _batches_all: bool = False
-    _batch_stores: dict[str, StateStore] = {}  # Opened only to ask which refs to fetch.
+    _batch_stores: dict[str, StateStore] = {}  # These stores are opened only to list their refs.
 
     def store(self, environment: Environment) -> StateStore:
         """Open the remote state or, with --local, the local copy. Repeated calls return the same store.
@@ -118,7 +120,7 @@ class States(Struct, dict=True):
         remote_store = self._open(name, location, origin)
         if not isinstance(origin, Remote):
             return remote_store  # Without a remote, the state is already local and needs no copy.
-        # Until its first local commit, the copy mirrors the last commits that this clone has seen on the remote.
+        # Until the copy has a local commit, its refs point to the commits that this clone last saw on the remote.
         desired_and_observed_refs = remote_store.refs.state
         read_last_seen = remote_store.access.seen.newest_known_tips
         copy = LocalCopy(origin.repository, origin.description, followed=desired_and_observed_refs, seen=read_last_seen)
@@ -142,15 +144,13 @@ class States(Struct, dict=True):
             owner=WorkspaceOwner(workspace, location),
             fetcher=self._fetcher,
             secrets=workspace.stored_secrets,
-            on_snapshot=workspace.track_override,  # Remembers the states that may have a rollback or hotfix.
+            on_snapshot=workspace.track_override,  # Lets the workspace note any rollback or hotfix in the state.
         )
         return StateStore(parts, environment, location)
 
     def read(self, environment: Environment) -> ReadState:
-        """Read a state without its lease, reusing a fetch made since this command's last push.
-
-        If the environment is not in the batch, all environments join the batch, so that further reads need no fetch.
-        """
+        """Read a state without taking its lease. Reuse an earlier fetch, unless this command has pushed since."""
+        # If this environment is outside the batch, batch all environments, so that further reads need no fetch.
         if not self._is_batched(environment.name):
             self.batch_all()
         store = self.store(environment)
@@ -182,14 +182,14 @@ class States(Struct, dict=True):
         listing = self._fetcher.cached(remote, [pattern])
         if listing is None:
             if self._batches_all and isinstance(remote, Remote):
-                # Unlike a listing, this fetch includes the batch, so later reads can reuse it.
+                # Fetch the refs instead of only listing them, because the fetch also gets the batch for later reads.
                 listing = self._fetcher.fetch(remote, _WILDCARD_LOCATION, RefPatterns(tips=(pattern,)))
             else:
                 listing = remote.list(pattern)
         return default_locations_in(listing)
 
     def previews(self) -> dict[str, ReadState | NylError]:
-        """Read the project's previews with at most one fetch, or none with --local. Raises NYL-REMOTE-UNAVAILABLE."""
+        """Read the project's previews in one fetch. With --local, return no previews. Raises NYL-REMOTE-UNAVAILABLE."""
         if self.workspace.is_local:
             return {}
         found: dict[str, ReadState | NylError] = {}
@@ -204,7 +204,7 @@ class States(Struct, dict=True):
         return found
 
     def preview_refs(self) -> Mapping[str, str]:
-        """Return the commits of the previews' refs and of all default coordination refs, with at most one fetch."""
+        """Return the commits of the previews' refs and of the `_COORDINATION_REFS`, with at most one fetch."""
         remote = own_remote(self.workspace)
         patterns = (*_PREVIEW_PATTERNS.tips, *_PREVIEW_PATTERNS.complete)
         listing = self._fetcher.cached(remote, patterns)
@@ -266,7 +266,7 @@ class States(Struct, dict=True):
 
     @cached_property
     def _fetcher(self) -> StateFetcher:
-        # Before each fetch, the fetcher asks `_batched_refs` which refs to add.
+        # Before each fetch, the fetcher calls `companions` to get the refs of the batch.
         return StateFetcher(omits_history=self.workspace.repository.is_shallow, companions=self._batched_refs)
 
     def _batched_refs(self, location: StateLocation) -> list[RefPatterns]:
@@ -279,7 +279,7 @@ class States(Struct, dict=True):
             if self._is_batched(name) and _push_url(environment.state) == url:
                 if name not in self._batch_stores:
                     self._batch_stores[name] = self.open_remote(environment)
-                # Each store caches which refs it has seen, so ask the one that the command reads from, if any.
+                # If the command has already opened this state, use that store, because it knows which refs it has seen.
                 store = self._stores.get(name, self._batch_stores[name])
                 refs.append(store.access.patterns())
         return refs

@@ -24,8 +24,8 @@ from nyl.project.units import RenderedUnit
 def uncommitted_notice(
     workspace: Workspace, environment: Environment, source: Source, units: Iterable[tuple[UnitCommits, UnitInputs]]
 ) -> tuple[Diagnostic, ...]:
-    """Warn about uncommitted declarations and input files."""
-    # The user expects the edits to count only in a plain run from HEAD, not with --source or for a pull request.
+    """Warn about uncommitted declarations and input files. `units` pairs each unit's globs with the matched paths."""
+    # With --source or a pull request, the user does not expect the edits to be used. With --worktree, they are used.
     is_plain_run_from_head = source.commit == workspace.head and not (source.is_proposal or source.override)
     if not is_plain_run_from_head or source.snapshot:
         return ()
@@ -34,10 +34,10 @@ def uncommitted_notice(
         return ()
     projects = (workspace.worktree, workspace.project_at(source.commit))
     relevant = {file for project in projects for file in _declaration_files(project, environment.name)}
-    # Globs are matched against a commit's listing. To find new input files, make up a listing of the changed files.
-    changed_matching = replace(workspace.content(source.commit), entries=_placeholder_listing(changed)).selected_paths
-    for commits, inputs in units:
-        relevant.update(_input_files(commits, inputs, source.commit, changed_matching))
+    # A new file is not in the commit, so no glob has matched it. Build a function that matches the changed files.
+    match_changed = replace(workspace.content(source.commit), entries=_placeholder_listing(changed)).selected_paths
+    for declared, resolved in units:
+        relevant.update(_input_files(declared, resolved, source.commit, match_changed))
     if relevant.isdisjoint(changed):
         return ()
     commands = "plan and reconcile" if environment.allow_unprotected_source else "plan"
@@ -50,7 +50,7 @@ def uncommitted_notice(
 def check_snapshot_source(workspace: Workspace, environment: Environment) -> None:
     """Raise NYL-SOURCE-UNREACHABLE unless the environment may deploy unprotected sources, such as a snapshot.
 
-    Rendering errors and NYL-WORKTREE-REFUSED take precedence, because that setting would not fix them.
+    Rendering errors and NYL-WORKTREE-REFUSED come first, because setting `allowUnprotectedSource` would not fix them.
     """
     if environment.allow_unprotected_source:
         return
@@ -91,20 +91,21 @@ def _declaration_files(project: Project, name: str) -> Iterator[str]:
 
 
 def _placeholder_listing(paths: Collection[str]) -> TreeListing:
-    """List paths as `<mode> <object ID> TAB <path> NUL` with a dummy mode and ID."""
+    """List paths as if they were a commit's files. Each entry is `<mode> <ID> TAB <path> NUL`, with a dummy ID."""
     names = sorted(path.encode(errors="surrogateescape") for path in paths)
     return TreeListing(b"".join(b"100644 0\t%b\0" % name for name in names))
 
 
 def _input_files(
-    commits: UnitCommits, inputs: UnitInputs, head: str, changed_matching: Callable[[Iterable[str]], set[str]]
+    declared: UnitCommits, resolved: UnitInputs, head: str, match_changed: Callable[[Iterable[str]], set[str]]
 ) -> Iterator[str]:
     """Yield a unit's input files in commit `head`, and the changed files that its globs match, which may be new."""
-    for files in commits.inputs.files:
-        if commits.contents[files.source].commit != head:
-            continue  # These files come from another revision or repository.
-        yield from inputs.paths[files.source]
-        # With an ignore file such as `.dockerignore`, `globs` are literal directory names, and cannot be matched.
-        # A new file in such a directory therefore causes no warning.
-        if not files.ignore:
-            yield from changed_matching(files.globs)
+    for group in declared.inputs.files:
+        # Each group of globs applies to one commit, whose ID in `contents` and `paths` is `group.source`.
+        if declared.contents[group.source].commit != head:
+            continue
+        yield from resolved.paths[group.source]
+        # If the group has an ignore file such as `.dockerignore`, its `globs` are directory names, not patterns. They
+        # are not matched, so a new file in such a directory causes no warning.
+        if not group.ignore:
+            yield from match_changed(group.globs)

@@ -1,8 +1,11 @@
 """Explain why `nyl promote` refuses a version, and what the user can do about it.
 
-A PromotionPath (`search.path`) leads from a `source` environment to a target, which stores a `record` of each
-promotion. A version *qualifies* if it has the required *evidence*, which is attestations and soak time, and has no
-*rejection*: a failed test, or a rollback from it. A request is *automatic* if it names no version.
+Suppose that a PromotionPath (`search.path`) leads from the *source* dev to prod, which stores a *record* of each
+promotion. A version of dev *qualifies* if it has the required *evidence*, which is attestations and soak time, and no
+*rejection*, which is a failed test or a rollback from it. If dev's newest version has failed `qa`, `unqualified_error`
+reports that, and suggests repeating the test. A request is *automatic* if the user has named no version.
+
+`search.histories` reads the project and past promotions. If it is None, the advice that needs it is left out.
 A `Phrase` has one wording for terminals, and another for GitHub workflows.
 """
 
@@ -22,7 +25,7 @@ from nyl.state.model.promotions import PromotionRecord
 
 
 def unqualified_error(search: Search) -> NylError:
-    """Explain why the newest candidate does not qualify, or that there is none."""
+    """Explain why the newest version that matches the request does not qualify, or that no version matches."""
     source = search.path.from_environment
     choose_another = Sentence("choose a version from ", command("get states", source))
     if newest := search.newest_candidate:
@@ -48,11 +51,11 @@ def _no_candidate(search: Search, choose_another: str) -> tuple[str, str]:
         newer = f" newer than that of promotion {search.path_record.sequence}" if search.path_record else ""
         return f"Environment {source} has no completely deployed version{newer}.", choose_another
     message = f"Environment {source} has no completely deployed version of source commit {request.revision}."
-    pass_it = ", and pass its source commit to --revision or the first column to --state-revision"
+    pass_to_option = ", and pass its source commit to --revision or the first column to --state-revision"
     in_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
-    fix = Sentence(Phrase(Sentence(choose_another, pass_it), in_workflow=in_workflow))
-    if search.histories and (record_commit := unrecorded_commit_fix(search.histories.workspace.worktree, source)):
-        return message, Sentence(record_commit, "; otherwise, ", fix)
+    fix = Sentence(Phrase(Sentence(choose_another, pass_to_option), in_workflow=in_workflow))
+    if search.histories and (how_to_record := unrecorded_commit_fix(search.histories.workspace.worktree, source)):
+        return message, Sentence(how_to_record, "; otherwise, ", fix)
     return message, fix
 
 
@@ -65,9 +68,8 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
     if is_automatic and search.goes_back(commit):  # The commit is older than the last promoted one.
         fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", promote_by_name)
         return Code.PROMOTE_ROLLBACK, fix
-    source_has_moved_on = version.ended_at is not None  # It has changed or drifted since it settled on this version.
-    # `blocking` omits the rejections that the request's options have already overridden.
-    if rejections := search.blocking(search.rejections(version)):
+    source_has_moved_on = version.ended_at is not None  # The source has changed or drifted since this version.
+    if rejections := search.blocking(search.rejections(version)):  # those that the request has not overridden yet
         failed_in_source = all(isinstance(one, FailedAttestation) and one.environment == source for one in rejections)
         can_retest = failed_in_source and not source_has_moved_on
         first_fix = retest_fix(source, version, rejections) if can_retest else choose_another
@@ -79,11 +81,11 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
         waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
         # The workflow `nyl-promote` has no input that waives evidence.
         fix = choose_another if is_automatic else Sentence(choose_another, Phrase(waive, in_workflow=""))
-    elif missing_evidence(version, Requirements(evidence_level, soak_time=None), search.now):
+    elif missing_evidence(version, Requirements(evidence_level, soak_time=None), search.now):  # lacks attestations
         fix = Sentence(retest_fix(source, version, rejections=()), ", or ", choose_another)
-    elif is_automatic and search.undone_message(version):  # The source has since reverted it.
+    elif is_automatic and search.undone_message(version):  # The source has since reverted the version.
         fix = Sentence(f"wait for a newer version in {source}, or run ", promote_by_name)
-    elif version.soaked_until(search.now) < search.now:  # An unfinished run has stopped the soak time.
+    elif version.soaked_until(search.now) < search.now:  # The soak time stops while a run is unfinished.
         fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose_another)
     else:
         fix = Sentence("wait until the soak time ends, or ", choose_another)

@@ -1,20 +1,20 @@
-"""Find the version that `nyl promote` should copy from a source environment to a target.
+"""Find the version that `nyl promote` should pass from a source environment to a target.
 
 Suppose that a PromotionPath (`path`) leads from dev to prod. prod stores a *record* of each promotion. It has received
 v1 and then v2, and dev has since deployed v3:
 
-    nyl promote                 `find` returns dev's newest version without `obstacles`, here v3.
-    nyl promote --revision v1   This is a rollback. `restored` is the record of v1, which it repeats.
+    nyl promote                 `find` returns dev's newest version that *qualifies*, here v3.
+    nyl promote --revision v1   This is a rollback. `restored` returns the record of v1, which the rollback repeats.
 
-These obstacles would keep v3 from qualifying:
+v3 qualifies unless it has one of these `obstacles`:
 
 * It *goes back*: its commit is older than that of v2.
-* It is *rejected*: it has failed a test in dev or an environment before dev, or a promotion has rolled it back.
+* It is *rejected*: it has failed a test in dev or in an environment before dev, or prod has rolled back from it.
 * It lacks the *evidence* that the path requires: attestations and soak time.
-* It is *undone*: dev has since returned to an older commit, or reverted one of its changes.
+* It is *undone*: dev has since returned to an older commit, or reverted one of the changes of v3.
 
-A `SettledVersion` is one deployment in dev. Its ID is its `desired_commit`, a commit of nyl's state, which a record has
-in `record.state`. A `Version` is only a source commit and values, so several deployments can have the same one.
+A `SettledVersion` is one deployment in dev. Its ID is `desired_commit`, a commit of dev's state, which a record stores
+in `record.state`. A `Version` is only a source commit with the promoted values, so several deployments can share one.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -108,7 +108,7 @@ class Search(Struct, frozen=True, dict=True):
 
     @property
     def last_promotion(self) -> PromotionRecord | None:
-        """The `path_record` or, if the path was renamed and has none yet, the record under its old name."""
+        """The same as `path_record`. If a renamed path has no record yet, this is the record under its old name."""
         of_removed_paths = (record for name, record in self.records.items() if name not in self.declared_paths)
         return self.path_record or next(iter(records_of(self.path, of_removed_paths, self.declared_paths)), None)
 
@@ -132,7 +132,7 @@ class Search(Struct, frozen=True, dict=True):
             return None
         if last_promotion.rollback and self.request.selects(last_promotion):
             return last_promotion  # The request repeats the last rollback.
-        # A newer commit is no rollback, so do not read every record in vain.
+        # If Git ancestry shows that the named commit is not older, skip the slow search through past records.
         if (named := self.newest_candidate) and self._is_older_by_ancestry(named.settled.source_commit) is False:
             return None
         record = self._requested_record(self.histories)
@@ -146,8 +146,8 @@ class Search(Struct, frozen=True, dict=True):
         for record in filter(self.request.selects, histories.records_to_restore(self.path)):
             if record.path == self.path.name:
                 return record
-            # The record's path no longer exists. It may be this path's old name, but also a separate path with other
-            # values, so its record is only a fallback.
+            # This record's path is no longer declared. That may be an old name of `self.path`, but also a separate path
+            # with other values. So use the record only if there is none under the present name.
             under_other_name = under_other_name or record
         return under_other_name
 
@@ -158,7 +158,7 @@ class Search(Struct, frozen=True, dict=True):
     def find(self) -> SettledVersion | None:
         """Return the newest candidate that qualifies, or None.
 
-        The promoted version v2 counts even if it has failed since, but only if it is named or dev still runs it.
+        If v2 is named, or dev still runs it, v2 is returned despite any obstacles, because it is already promoted.
         """
         return next((each for each in self._candidates() if self.is_promoted(each) or not self.obstacles(each)), None)
 
@@ -167,7 +167,7 @@ class Search(Struct, frozen=True, dict=True):
         return _is_recorded(self.path_record, self.path, version)
 
     def obstacles(self, version: SettledVersion) -> tuple[str, ...]:
-        """Return why a version does not qualify. If the request names it, it may go back or be undone."""
+        """Return why a version does not qualify. Going back and being undone count only if no version is named."""
         commit = version.settled.source_commit
         source = self.path.from_environment
         is_automatic = not self.request.names_version
@@ -177,29 +177,29 @@ class Search(Struct, frozen=True, dict=True):
                 f"it would move {self.path.to_environment} back from commit {self.last_promotion.source_commit[:12]}",
             )
         reasons = [describe_rejection(each, source, commit) for each in self.blocking(self.rejections(version))]
-        # Failed attestations are rejections, and were handled above, so `missing_evidence` must not list them again.
-        failed = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
-        drifts = version.drifts if self.requirements.soak_time else ()  # Drift only affects the soak time.
-        reasons += missing_evidence(version, replace(self.requirements, ignored=failed), self.now, drifts)
+        # `reasons` already covers failed attestations, so make `missing_evidence` ignore them.
+        covered = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
+        drifts = version.drifts if self.requirements.soak_time else ()  # Drift matters only for the soak time.
+        reasons += missing_evidence(version, replace(self.requirements, ignored=covered), self.now, drifts)
         if not reasons and is_automatic and self.undone_message(version):
             return (f"{source} has since undone it",)
         return tuple(reasons)
 
     def later_rejections(self, record: PromotionRecord) -> tuple[Rejection, ...]:
-        """Return what has rejected a record's version since it was promoted."""
+        """Return the rejections of a record's version since it was promoted."""
         version = self.version_of(record)
         found = self.histories.rejections(self.path, Version.of(record), version, record) if self.histories else ()
-        # Leave out the rejections that a person accepted in this promotion. Also leave out an environment that cannot
-        # be read (`UnreadableStage`): the target has had this version before, so an outage must not prevent a rollback.
+        # Skip a rejection that the promotion has overridden. An unreadable environment (`UnreadableStage`) normally
+        # rejects a version too. Skip it here, because an outage must not prevent a rollback to an earlier promotion.
         return tuple(each for each in found if not (isinstance(each, UnreadableStage) or is_overridden(each, record)))
 
     def rejections(self, version: SettledVersion) -> tuple[Rejection, ...]:
-        """Return what rejects a version, in the target, the source or an environment before it."""
+        """Return a version's rejections in the target, the source, and the environments before the source."""
         commit = version.settled.source_commit
         commit_and_values = Version(commit, serialized_values(available_values(self.path, version)))
         from_history = self.histories.rejections(self.path, commit_and_values, version) if self.histories else ()
-        # The history is searched by source commit. That misses a `fail` if another deployment of the commit has
-        # passed since, or if it was recorded for another commit. Add those from the version's own stored results.
+        # The history is searched by source commit. That misses this version's `fail` if another deployment of the
+        # commit has passed since, or if the `fail` was recorded for another commit. So add the version's own results.
         source = self.path.from_environment
         already_found = {
             (each.scope, each.name)
@@ -228,7 +228,7 @@ class Search(Struct, frozen=True, dict=True):
     def goes_back(self, commit: str, version: SettledVersion | None = None) -> bool:
         """Return whether a commit is older than that of the last promotion.
 
-        If Git ancestry does not decide that, as after a hotfix, pass the commit's `version` to compare when it settled.
+        If Git ancestry cannot decide, as after a hotfix, `version` is older if dev deployed it before the promoted one.
         """
         is_older = self._is_older_by_ancestry(commit)
         if is_older is not None:
@@ -267,13 +267,13 @@ class Search(Struct, frozen=True, dict=True):
             )
         else:
             for version in self._recent():
-                # If dev has moved on from v2 and v3 does not qualify, fail instead of reporting v2 as "unchanged".
+                # If dev has moved on from v2, skip v2, so that the command fails if v3 does not qualify.
                 was_promoted = record is not None and record.state.desired_commit == version.desired_commit
                 if not was_promoted or version is self.source_versions.current:
                     yield version
 
     def _recent(self) -> Iterator[SettledVersion]:
-        """Yield the versions back to the one that was last promoted."""
+        """Yield the source's versions, from the newest back to the one that was last promoted."""
         last_promotion = self.last_promotion
         for version in islice(self.source_versions, SEARCHED_VERSIONS):
             yield version

@@ -1,8 +1,8 @@
 """Find the declared Commands, or *scripts*, that may have taken over the resources of a leaving script.
 
 Suppose that a commit replaces `db` with `database`, and both have `teardown: dropdb shop`. Tearing down `db` would drop
-the database of both, so `database` is its *twin*. Unrelated scripts can have equal teardowns too. Unless the two share
-a claim, `database` therefore counts only if it was added, or got that teardown, since the last run.
+the database that `database` now uses, so `database` is its *twin*. Any script that shares a claim with `db` is also a
+twin. An equal teardown can be a coincidence, so it counts only if the script or its teardown is new since the last run.
 """
 
 import posixpath
@@ -20,7 +20,7 @@ from nyl.state.model.documents import Data, DesiredUnit
 
 
 class DeclaredTwins:
-    """Searches one commit for the twins of the ledger's scripts. Environments are rendered when first needed."""
+    """Searches the declarations of one commit for the twins of the scripts in a ledger."""
 
     def __init__(self, workspace: Workspace, ledger: Ledger, commit: str) -> None:
         self._workspace = workspace
@@ -33,13 +33,13 @@ class DeclaredTwins:
         self.scripts_in = cache(self._scripts)
 
     def find(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield a leaving script's twins, first those in its own environment. A twin is a kind of `LookAlike`."""
+        """Yield a leaving script's twins, first in its own environment. `LookAlike` is the type for similar units."""
         for environment in (self._environment, *self._other_environments()):
             other_environment = None if environment == self._environment else environment
             for unit in self.scripts_in(environment).values():
                 if not self._shares_claim_or_teardown(leaving, UnitAddress(unit.name, environment), unit.spec):
                     continue
-                shares_claim = have_claims(leaving.spec, unit.spec)  # If both have claims, only a shared one matches.
+                shares_claim = have_claims(leaving.spec, unit.spec)  # After the check above, their claims must overlap.
                 if (
                     shares_claim
                     or self._is_new(unit, environment, leaving)
@@ -49,7 +49,7 @@ class DeclaredTwins:
 
     def _other_environments(self) -> list[str]:
         """Return the other environments to which a script may have been added since the last run."""
-        # Nothing has been added since a run of this same commit, so the environments need not be rendered.
+        # If the last run used this same commit, no script can be new, so avoid rendering the other environments.
         if self._last_run_commits() == [self._commit]:
             return []
         project = self._workspace.partial_project_at(self._commit)
@@ -57,34 +57,34 @@ class DeclaredTwins:
 
     def _shares_claim_or_teardown(self, leaving: DesiredUnit, address: UnitAddress, spec: Data) -> bool:
         """Return whether two scripts share a claim or, unless both have claims, have the same teardown."""
-        # Teardowns can refer to outputs. If that of `db` reads one from `net`, and that of `database` from `lan`, they
-        # still count as the same if `net` is no longer declared, because the commit may have renamed it too.
+        # Suppose that the teardown of `db` reads an output of `net`, and that of `database` one of `lan`. If `net`
+        # is no longer declared, the teardowns count as equal, because `net` may have been renamed to `lan`.
         still_declared = self._declared_units(self._commit, self._environment).keys()
         return has_same_teardown(leaving, address, spec, still_declared)
 
     def _is_new(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
-        """Return whether a unit is missing from one of the commits that the leaving unit's environment last ran."""
+        """Return whether a possible twin is missing from a source commit of the last run or of a later dead run."""
         names = {unit.name, *unit.former_names}
         last_run = self._ledger.snapshot.environment_record
         commits = self._last_run_commits()
         if last_run is not None and environment == self._environment:
-            # The state lists the units that the last run selected (`ownership`), so its commit need not be rendered.
+            # The state lists the units that the last run selected (`ownership`). Use that list in place of its commit.
             if names.isdisjoint(last_run.ownership):
                 return True
             commits = [commit for commit in commits if commit != last_run.source_commit]
-            # If the last run no longer selected `db`, but recorded no deletion, a hold or --unit made it skip `db`.
-            # That run may already have had `database`, which older nyl releases did not record as a twin. So also
-            # compare with the commit that `db` was deployed from.
+            # If the last run neither selected `db` nor recorded its deletion, a hold or --unit made that run skip `db`.
+            # `database` may have been new in that run, and older nyl releases did not record it as a twin. So also
+            # check the commit that `db` was deployed from.
             if leaving.unit.name not in last_run.ownership and leaving.deletion is None:
                 commits.append(leaving.source_commit)
-        # If a force push has dropped a commit, nothing shows that it had the unit.
+        # If a commit is unavailable, as after a force push, assume that it lacked the unit.
         return any(
             not self._has_commit(commit) or names.isdisjoint(self._declared_units(commit, environment))
             for commit in commits
         )
 
     def _has_copied_teardown(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
-        """Return whether an existing unit has changed its teardown to that of `leaving`."""
+        """Return whether a unit whose teardown matches that of `leaving` had a different one in the last run."""
         # Unrelated scripts often have the same teardown, such as `./down.sh`, in different directories.
         if _directory(unit.spec) != _directory(leaving.spec):
             return False
@@ -93,7 +93,7 @@ class DeclaredTwins:
         return any(not self._shares_claim_or_teardown(leaving, address, spec) for spec in earlier_specs)
 
     def _earlier_specs(self, unit: RenderedUnit, environment: str) -> Iterator[Data]:
-        """Yield a unit's specs from before this commit: from this environment's state, or else from Git."""
+        """Yield a unit's spec from the ledger if it is deployed there, or else its specs in the `_last_run_commits`."""
         if environment == self._environment:
             recorded = self._recorded.get(unit.name)
             if recorded is not None and recorded.unit.uid is not None:

@@ -1,8 +1,8 @@
-"""Collect what a run did with the units that its environment no longer selects, or that a person tears down.
+"""Collect what a run did with the units that leave its environment, or that a person tears down.
 
-Suppose that a commit removes `db`, and a run tears it down. The state then has no document of `db`, but the run's
-report and its transition commit must still describe it. `Deletions` answers their questions from the copies that the
-run has kept. A plan and `nyl status` get their `Deletions` from a dry run.
+Suppose that a commit removes `db`. The run marks `db` as leaving, makes the *decision* to tear it down, and runs the
+teardown. The state then has no document of `db`, but the run's report and its transition commit must still describe it.
+`Deletions` keeps the results of those three steps. A plan and `nyl status` get their `Deletions` from a dry run.
 """
 
 from collections.abc import Iterator, Mapping
@@ -31,9 +31,9 @@ class Deletions(Struct, frozen=True, dict=True):
     ledger: Ledger
     """The state before the run (`snapshot`), the run's changes (`desired`), and those of dead runs (`takeover`)."""
     settlement: LifecycleChanges = field(default_factory=lambda: LifecycleChanges({}))
-    """Step 1: the selected units with their kinds (`owned`), and those that left, like `db`, or returned."""
+    """Step 1: the units that left or returned, with their earlier desired documents. `owned` has the selected units."""
     record: TeardownRecord = field(default_factory=TeardownRecord)
-    """Step 2: whether each leaving unit is torn down, retained or released, with copies of its documents."""
+    """Step 2: the decisions to tear down, retain or release the leaving units, with copies of their documents."""
     outcome: RunOutcome = field(default_factory=RunOutcome)
     """Step 3: the results of the teardowns that ran."""
     before: Mapping[str, ObservedUnit] = {}
@@ -41,7 +41,7 @@ class Deletions(Struct, frozen=True, dict=True):
     source_commit: str = ""
 
     def decided(self) -> Iterator[str]:
-        """Yield the units with a teardown decision, like `db`. A held one that is still selected is not listed here."""
+        """Yield the units that have a decision, like `db`, except held units that the environment still selects."""
         for name, decision in self.record.decisions.items():
             if decision.status is not TeardownStatus.HELD or not self.is_selected(name):
                 yield name
@@ -52,8 +52,8 @@ class Deletions(Struct, frozen=True, dict=True):
             if name in self.record.decisions or self.is_selected(name):
                 continue
             # A unit without a uid has never run, or was torn down.
-            is_only_a_hold = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
-            if is_only_a_hold or is_tombstone(document):
+            is_held_and_undeployed = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
+            if is_held_and_undeployed or is_tombstone(document):
                 yield name, document
 
     def left_undeployed(self) -> tuple[str, ...]:
@@ -70,10 +70,10 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def has_just_left(self, name: str) -> bool:
         """Return whether this run, and not an earlier one, has recorded a unit as leaving."""
-        return name in self.settlement.moves  # The units whose lifecycle has changed.
+        return name in self.settlement.moves  # `moves` has the lifecycle changes of step 1.
 
     def never_ran(self, name: str) -> bool:
-        """Return whether a decided unit was deleted without a teardown, because it never ran."""
+        """Return whether a unit's documents were deleted without a teardown, because the unit never ran."""
         return name in self.record.never_ran
 
     def is_torn_down_although_declared(self, name: str) -> bool:
@@ -102,7 +102,7 @@ class Deletions(Struct, frozen=True, dict=True):
         declared_kind = self.settlement.owned.get(name)
         if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
             return document
-        # If the unit was removed or changed its kind, return a copy that is described as "a deletion is pending at a1".
+        # The unit was removed or changed its kind. Return a copy whose description is like "a deletion is pending".
         return with_pending(document, HeldDeclaration(self.source_commit, declared_kind, key=None))
 
     def kind_of(self, name: str) -> str:
@@ -130,13 +130,13 @@ class Deletions(Struct, frozen=True, dict=True):
     def details(self) -> dict[str, object]:
         """The fields that the deletions add to the transition commit's summary."""
         dead_runs = self.ledger.takeover
-        overridden_consumers = self.record.allowed  # by --allow-dependents
+        overridden_consumers = self.record.allowed  # Unit -> the consumers that --allow-dependents overrode.
         fields: dict[str, object] = {
             "released": self.released,
             "retained": dict(sorted((self.spared | self.record.retained).items())),
             "allowDependents": {name: list(consumers) for name, consumers in sorted(overridden_consumers.items())},
             "incomplete": self.incomplete,
-            # How each wait for resources to disappear ended, such as "confirmed by" an operator.
+            # If a teardown had to wait for its resources to disappear, this shows how their removal was confirmed.
             "confirmedRemoval": dict(sorted({**dead_runs.confirmed, **self.record.confirmed}.items())),
         }
         return {name: value for name, value in fields.items() if value}
@@ -182,6 +182,6 @@ class Deletions(Struct, frozen=True, dict=True):
 
     @cached_property
     def any_teardown_has_plan(self) -> bool:
-        """Whether --allow-teardown would start a teardown that has a plan, which a person should review first."""
+        """Whether any teardown that waits for --allow-teardown has a plan, which the user should review first."""
         needed_options = (decision.needed_options for decision in self.record.decisions.values())
         return any(options.teardown and options.has_plan for options in needed_options if options is not None)

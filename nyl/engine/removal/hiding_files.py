@@ -1,18 +1,17 @@
 """Find the unreadable files that may hide a unit which seems to be deleted, deselected or disabled.
 
-Suppose that a commit encrypts `db.yaml`. nyl no longer finds `db`, but must not tear it down. `UnreadableFiles.find`
-yields each file that may still declare the unit, or a *group*: an EnvironmentGroup that selects or enables it. Such a
-file is *skipped* as invalid, *encoded* by encryption or a Git filter, or a *link*: a symlink or a submodule.
+    Commit A  declares `db` in `db.yaml`
+    Commit B  deletes `db.yaml`, and adds an encrypted `units.yaml`
+    Commit C  is the current commit, whose files are searched
 
-Most projects have unrelated secrets and links, so the search concentrates on the files that have changed. An encoded
-file is *suspect* since a commit if it is new, or has grown by enough to hold a declaration. If a Git filter has decoded
-it in the checkout, it must instead have changed and mention the unit's kind and name.
+In this example, nyl no longer finds `db`, but must not tear it down, because `units.yaml` may declare it. `find` yields
+such files. It also yields those that may hide a *group*, an EnvironmentGroup that selects or enables the unit.
 
-    A  declares `db` in `db.yaml`
-    B  deletes `db.yaml`, and adds an encrypted `units.yaml`
-    C  is the current commit, whose files are searched
+An unreadable file is *skipped* as invalid, *encoded* by encryption or a Git filter, or a *link* (symlink or submodule).
+Most projects have unrelated secrets, so only some encoded files are *suspects* since A: those that are new, or have
+grown by enough to contain a declaration. A changed file that a Git filter decodes is a suspect if it mentions `db`.
 
-In the unit's `Lineage`, `newest` has its last declaration by commit, here `{A: declaration}`. `removals` has `(A, B)`.
+A `Lineage` is the unit's history. Here, its `newest` declarations are `{A: declaration}`, and `removals` has `(A, B)`.
 """
 
 import posixpath
@@ -54,22 +53,22 @@ class UnreadableFiles:
     def find(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the unreadable files that may explain why a unit seems to be deleted, deselected or disabled."""
         declaration = lineage.newest.get(self._commit)
-        if declaration is None:  # the commit seems to have deleted the unit
+        if declaration is None:  # The commit seems to have deleted the unit.
             yield from self._unreadable_declarations(document, lineage)
             yield from self._files_hiding_groups(document)
-        elif not declaration.selected:  # the environment's selector does not match its labels
+        elif not declaration.selected:  # The environment's selector does not match the unit's labels.
             yield from self._unreadable_recorded_file(document, declaration)
             yield from self._files_hiding_groups(document)
-        else:  # it is selected, but seems to be disabled
+        else:  # The unit is selected, but seems to be disabled. Any invalid group may be the cause.
             yield from self._skipped_groups()
-            # If its spec has template tags, as in `enabled`, they may read the values of an encoded or linked group.
+            # An encoded or linked group matters only if the spec has template tags, which may read the group's values.
             if declaration.templated:
                 yield from self._files_hiding_groups(document)
 
     def _unreadable_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
         unit = document.unit
-        # `foreign=True` includes the documents of other API groups, whose driver may be missing.
+        # `foreign=True` includes the documents of unknown API groups, which may be units whose driver is missing.
         for skipped in self._current_files.project.unreadable(foreign=True):
             if self._may_declare(skipped, unit):
                 yield skipped
@@ -91,20 +90,20 @@ class UnreadableFiles:
             yield from self._linked_destinations(unit, last, before)
 
     def _possible_files_without_history(self, document: DesiredUnit) -> Iterator[Unreadable]:
-        """Yield the files that may declare a unit which the history lacks, as after a rollback or a force push."""
+        """Yield the files that may declare a unit if no ancestor of C does, as after a rollback or a force push."""
         unit = document.unit
         recorded_commit = document.source_commit  # the commit that last changed this unit in nyl's state
         declaration = self._recorded_declaration(document)
         if declaration is None:
-            # Nothing shows where the unit was declared, so any file that nyl cannot read may hold it.
+            # Nothing shows where the unit was declared, so any file that nyl cannot read may contain it.
             yield from self._current_files.suspects_since(before=None, kind=unit.kind, name=unit.name)
             for link in self._current_files.links:
                 declares = self._link_declares(link, unit)
                 if declares or declares is None:  # None if the link's content is unavailable
                     yield link
             return
-        # Treat the recorded commit as the last declaration, and this commit as its removal. In a rollback, however,
-        # this commit is the older one, so the declaration cannot have moved into its files.
+        # Treat the recorded commit as A, and the current commit as B. In a rollback, the current commit is the older of
+        # the two, so there is no removal in which the declaration could have moved.
         is_rollback = self._history.merge_base(recorded_commit, self._commit) == self._commit
         removals = () if is_rollback else ((recorded_commit, self._commit),)
         yield from self._last_files_and_destinations(unit, Lineage({recorded_commit: declaration}, removals))
@@ -113,14 +112,14 @@ class UnreadableFiles:
         self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
     ) -> Iterator[Unreadable]:
         """Yield the encoded files that a declaration may have moved into between A (`before`) and B (`after`)."""
-        # If B has no suspect file, it really removed `db`. A secret that was added later must not stop the teardown.
+        # If B has no suspects, B really removed `db`. A secret that was added later must not stop the teardown.
         if not any(after.suspects_since(before, unit.kind, last.name)):
             return
-        # C may have renamed, decoded or deleted `units.yaml`, so report the files as they are now.
+        # C may have renamed, decoded or deleted `units.yaml`, so report the suspects of C instead of those of B.
         yield from self._current_files.suspects_since(before, unit.kind, last.name)
 
     def _encoded_under_same_name(self, unit: UnitIdentity, last: Declaration) -> Iterator[Unreadable]:
-        """Yield an encoded `db.yaml` that is suspect since the last reconcile, as when C restores the file."""
+        """Yield the suspects since the last reconcile that are named `db.yaml`, as when C restores it encrypted."""
         files_with_same_name = self._current_files.namesakes(last.file)  # encoded files, in any directory
         if not files_with_same_name:
             return
@@ -144,7 +143,7 @@ class UnreadableFiles:
     def _may_replace_file(self, link: Unreadable, file: str, before: CommitFiles) -> bool:
         """Return whether a link whose content is unavailable may have taken the place of a file or its directory."""
         path = link.location.file
-        # A link that existed before replaced nothing. Otherwise, a submodule that CI lacks would stop every teardown.
+        # If the link already existed, ignore it, so that a submodule which CI lacks does not stop every teardown.
         if path in before.listing:
             return False
         # For example, a submodule has replaced `units/`, or a symlink `all.yaml` has replaced `units/db.yaml`.
@@ -154,7 +153,7 @@ class UnreadableFiles:
 
     def _may_have_changed(self, link: Unreadable, before: CommitFiles) -> bool:
         """Return whether the content behind a link may differ from that in `before`."""
-        # A submodule's entry names its commit, but a symlink's only names a path.
+        # Git stores only a symlink's target path, which does not show whether the target's content has changed.
         if link.cause is UnreadableCause.SYMLINK:
             return True
         path = link.location.file
@@ -182,7 +181,7 @@ class UnreadableFiles:
                 yield skipped
 
     def _files_hiding_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
-        """Yield the unreadable files that may declare a group of the last reconcile, or of the unit's last change."""
+        """Yield the unreadable files that may hide a group of the last reconcile, or of the unit's recorded commit."""
         for commit in dict.fromkeys((self._deployed, document.source_commit)):
             if commit is not None and self._history.has_commit(commit):
                 yield from self._files_hiding_groups_of(self._files_at(commit))
@@ -200,8 +199,8 @@ class UnreadableFiles:
                     yield skipped
             yield from self._if_unreadable(group.location.file, before)
             yield from self._current_files.decoded_files_mentioning(_GROUP, name)
-            # The group may have moved into a newly encoded file. Skip this search for the unit's last change, which can
-            # be much older: every secret that was added since would stop the teardown.
+            # The group may have moved into a suspect. Search for suspects only since the last reconcile. The unit's
+            # recorded commit can be much older, and every secret that was added since would stop the teardown.
             if before.commit == self._deployed:
                 yield from self._current_files.suspects_since(before, _GROUP, name)
 

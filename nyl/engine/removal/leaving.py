@@ -1,9 +1,9 @@
 """Mark the units that leave an environment for deletion.
 
-Suppose that a commit deletes the declaration of `db`. Its `deletionPolicy` and its driver determine the *effect* of
-leaving: `db` is torn down, retained as a tombstone, or released. `mark_leaving_units` records that in the field
-`deletion` of its desired document, and puts the document into `ledger.desired`, the run's changes to the state.
-`nyl teardown` marks a unit with `with_request` instead, even if it is still declared.
+Suppose that a commit deletes the declaration of `db`. From its `deletionPolicy` and its driver, `leaving_rules` decides
+the *effect* of leaving: `db` is torn down, retained as a tombstone, or released. `mark_leaving_units` writes a *mark*,
+the field `deletion` of the unit's desired document. The marked document goes into `ledger.desired`, which has the run's
+changes to the state. `nyl teardown` marks a unit with `with_request` instead, even if the unit is still declared.
 """
 
 from collections.abc import Mapping, Set
@@ -49,11 +49,11 @@ def mark_leaving_units(
 ) -> LifecycleChanges:
     """Mark the recorded units that have left the ownership set as deleting, and those that have returned as active.
 
-    `owned` has the kind of each selected unit. `deletes` is false in a run with --unit, which restores the units that
-    have returned, but must not start the deletion of units that it was not asked about.
+    `owned` has the kind of each selected unit. In a run with --unit, `deletes` is false, because such a run must not
+    start deleting other units. It still restores the units that have returned.
     """
-    moves: dict[str, LifecycleTransition] = {}
-    before: dict[str, DesiredUnit] = {}
+    transitions: dict[str, LifecycleTransition] = {}
+    documents_before: dict[str, DesiredUnit] = {}
     for name, document in ledger.recorded.items():
         declared_kind = owned.get(name)
         recorded_kind = (document.unit.api_version, document.unit.kind)
@@ -65,7 +65,7 @@ def mark_leaving_units(
             if with_newest_policy != document and not ledger.is_held(name):
                 document = with_newest_policy
                 ledger.desired[name] = document
-            # Give a script its last successful spec, because a spec that failed may name someone else's resources.
+            # A Command is torn down with its last successful spec, because a failed spec may name the wrong resources.
             document = for_teardown(document, ledger.observed_of(name))
             effect = leaving_rules.leaving_effect(document)
         transition = decide_lifecycle(document, declared_kind, effect)
@@ -74,13 +74,13 @@ def mark_leaving_units(
         may_apply = deletes or transition.change in RETURNS
         if is_unchanged or not may_apply:
             continue
-        moves[name] = transition
-        before[name] = document
+        transitions[name] = transition
+        documents_before[name] = document
         if transition.document is None:  # Nothing is left to record, as for a removed unit that never ran.
             ledger.drop(name)
         else:
             ledger.desired[name] = transition.document
-    return LifecycleChanges(owned, moves, before, _units_with_changed_policy(ledger))
+    return LifecycleChanges(owned, transitions, documents_before, _units_with_changed_policy(ledger))
 
 
 def undo_marks(ledger: Ledger, changes: LifecycleChanges, kept: Set[str]) -> None:
@@ -94,10 +94,10 @@ def undo_marks(ledger: Ledger, changes: LifecycleChanges, kept: Set[str]) -> Non
 
 
 def _remember_policy(ledger: Ledger, document: DesiredUnit, leaving_rules: RecordedKinds) -> None:
-    """Copy a deletion policy that this run has written to the ledger into `leaving_rules`, where it outlasts the mark.
+    """If this run has changed a unit's document, save its deletion policy in `leaving_rules`.
 
-    Suppose that the state says Teardown for `db`, but the run has found a newer Retain in Git. `undo_marks` discards
-    the run's document of `db`, and the next marking must still retain it.
+    Suppose that the state has Teardown for `db`, but the run has found a newer Retain in Git. `undo_marks` may discard
+    the changed document. When `db` is then marked again, `leaving_rules.with_policy` restores Retain.
     """
     unit = document.unit
     if unit.uid is not None and unit.name in ledger.desired:
@@ -105,9 +105,9 @@ def _remember_policy(ledger: Ledger, document: DesiredUnit, leaving_rules: Recor
 
 
 def _successor_address(ledger: Ledger, name: str) -> str | None:
-    """Return the address of the unit whose resources a leaving unit's teardown would probably destroy.
+    """Return the address of a leaving unit's *successor*: a unit whose resources its teardown would probably destroy.
 
-    This *successor* is typically the same unit under a new name. --allow-teardown skips a unit that has one.
+    A successor is typically the same unit under a new name. --allow-teardown skips a unit that has a successor.
     """
     look_alike = ledger.look_alikes.get(name)
     # A unit that is merely similar causes a warning, but must not stop the teardown.
@@ -130,17 +130,17 @@ def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
 def with_request(ledger: Ledger, name: str, options: TeardownOptions, leaving_rules: RecordedKinds) -> DesiredUnit:
     """Return a unit's document, marked for `nyl teardown`.
 
-    It normally gets a *request*, which records the command's options and lets the teardown proceed. If it has a
-    successor, that would destroy the resources of both units, so it is marked as if the source had removed it instead.
+    The mark is normally a *request*, which records the command's options and lets the teardown proceed. If the unit has
+    a successor, it is marked as removed from the source instead, so that the successor's resources are not destroyed.
     """
     recorded = ledger.desired_of(name)
     assert recorded is not None
     document = for_teardown(leaving_rules.with_policy(recorded), ledger.observed_of(name))
-    # For a unit that is already marked, `leaving_effect` would repeat that decision. Decide afresh, without the mark.
+    # Ignore any earlier mark, because `leaving_effect` would only repeat the effect that the mark records.
     effect = leaving_rules.leaving_effect(replace(document, deletion=None))
-    successor = ledger.look_alikes.get(name)  # In `nyl teardown`, only --all lists any, and they all share resources.
+    successor = ledger.look_alikes.get(name)  # `teardown --all` lists the successors there, and no other units.
     if successor is None:
         return with_teardown_request(document, options, effect)
     transition = decide_lifecycle(document, declared_kind=None, effect=effect)
     transition = with_successor(transition, successor.address)
-    return transition.document or document  # The transition has no document for a unit that is not deployed.
+    return transition.document or document  # If the unit is not deployed, there is nothing to mark.

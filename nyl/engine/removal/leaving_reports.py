@@ -1,7 +1,8 @@
 """List the units that leave an environment, and warn about them.
 
-Suppose that a commit deletes the declaration of `db`. `recorded_before` returns the units as they were before the run
-acted on that. `find_leaving` picks `db` from them, and `leaving_warning` says "prod no longer includes 1 unit".
+Suppose that a commit deletes the declaration of `db`. A run reads the state, imports the results of dead runs, and then
+*marks* `db` for deletion in its desired document. `recorded_before` returns the documents from just before that step.
+`find_leaving` picks `db` from them, and `leaving_warning` reports "prod no longer includes 1 unit".
 """
 
 from collections.abc import Callable, Mapping, Set
@@ -18,13 +19,13 @@ from nyl.state.model.documents import DesiredUnit, LifecycleState
 
 
 def recorded_before(ledger: Ledger, changes: LifecycleChanges) -> Mapping[str, DesiredUnit]:
-    """Return the desired documents as they were just before the run marked units like `db` as leaving."""
-    # Start with the stored state, and then repeat what happened between reading it and the marking.
+    """Return the desired documents after the import of dead runs, but before the marks that `changes` lists."""
     documents = dict(ledger.snapshot.desired)
     changed_by_dead_runs = ledger.takeover.touched
     newly_leaving = changes.having(LifecycleChange.LEFT)
     for name in changed_by_dead_runs.union(newly_leaving):
-        before_marking = changes.before.get(name)  # None if the run did not mark the unit
+        # If the run has marked the unit, use the copy from before the mark. Otherwise, use the imported document.
+        before_marking = changes.before.get(name)
         document = before_marking or ledger.desired_of(name)
         if document is not None:
             documents[name] = document
@@ -69,7 +70,7 @@ def leaving_warning(
 
 
 def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit]) -> str:
-    """Advise restoring the units. That would not cancel a requested teardown, so advise finishing those instead."""
+    """Advise restoring the units, but finishing any requested teardown, because restoring would not cancel it."""
     documents = [recorded[entry.unit] for entry in leaving if entry.unit in recorded]
     requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
     restore = _advice_to_restore("other units" if requested else "units")
@@ -86,12 +87,12 @@ def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mappi
 
 
 def _advice_to_restore(units: str) -> Sentence:
-    in_json_and_pipes = (
+    for_json = (
         f"restore the {units} in source or in the unitSelector's labels if they should stay; "
         "pass --fail-on-leaving to plan to make removals fail a pipeline"
     )
-    # This wording omits --fail-on-leaving, because people mostly see the warning after passing that option.
+    # Terminals, logs and comments omit --fail-on-leaving, because their readers have usually passed that option.
     for_people = (
         f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
     )
-    return Sentence(Phrase(in_json_and_pipes, for_people=for_people))
+    return Sentence(Phrase(for_json, for_people=for_people))
