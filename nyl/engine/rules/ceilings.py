@@ -1,17 +1,15 @@
-"""Compare a unit's fresh plan with its *ceiling*, the reviewed plan that it must not exceed.
+"""Compare the plan that a run is about to apply (the *fresh* plan) with the plan that was reviewed (the *ceiling*).
 
-If the reviewed plan resizes `db`, and the fresh one also deletes a disk, `describe_excess` returns "it would also
-delete ...". A plan with the reviewed digest has no excess. Any other is compared in as much detail as both plans have:
+If the reviewed plan resizes `db`, and the fresh plan also deletes a disk, `describe_excess` returns "it would also
+delete ...". A fresh plan with the reviewed digest is always allowed. For any other, this table shows what is allowed:
 
-| Detail in both plans | Allowed by a plan with a digest | Allowed by a provisional plan |
-| --- | --- | --- |
-| Actions and values | Its actions and values. An unknown value matches any. | The same |
-| Only actions | No change, because the values cannot be confirmed | Its actions |
-| None | Only that digest | Anything, unless it listed an action |
+    Both plans list       The reviewed plan has a digest          The reviewed plan is provisional (has no digest)
+    actions and values    the reviewed actions and values         the reviewed actions and values
+    only actions          only a plan without actions             the reviewed actions, with any values
+    neither               nothing                                 anything, unless the reviewed plan lists an action
 
-A secret in an address or an attribute's name is *masked*, as in `disk.data["***"]`. In another plan, the same text
-could mean another object, so it matches only if the whole plan is unchanged. The exception is an address with a suffix
-that identifies it, as in `disk.data["***"] (5f0c2a91)`.
+nyl *masks* a secret in an address or an attribute's name, as in `disk.data["***"]`. In two plans, the same masked text
+can mean different objects, so it is no evidence that a change was reviewed.
 """
 
 from collections import Counter
@@ -37,7 +35,7 @@ class Ceiling(Struct, frozen=True):
     resources: tuple[ResourceChange, ...] | None = None
     """The reviewed resource actions, or None if the reviewed plan does not list them."""
     is_unplanned: bool = False
-    """Whether planning failed, so that nothing was reviewed. Only `destructions_and_invocations` are then an excess."""
+    """Whether planning failed, so that nothing was reviewed. Only `destructions_and_invocations` are then forbidden."""
     ignores_updates: bool = False
     """Whether any creation or in-place update is allowed, because a provisional plan's inputs have since changed."""
     values: ResourceValues | None = None
@@ -45,14 +43,15 @@ class Ceiling(Struct, frozen=True):
     key: str = ""
     """The reviewed execution key."""
     ignores_values: bool = False
-    """Whether the attributes in `values` may get any value, because CI applies a plan that no person saw."""
-    # `plan_stops.py` enforces the remaining limits.
+    """Whether the attributes in `values` may get any value. Set if CI applies its own plan without a person."""
+
+    # The remaining fields are used only by `plan_stops.py`.
     newer_commit_message: str = ""
-    """If set, the plan must not destroy anything, because a newer commit may need it. The message says so."""
+    """Set if the branch has a newer commit, which may still need a resource. It explains why destroying is refused."""
     accepts_key: bool = False
-    """Whether an unchanged `key` is enough, as for a script whose plan prints the time and so differs each time."""
+    """Whether an unchanged `key` is enough for a script whose plan differs each time, such as by printing the time."""
     ignores_copied_digest: bool = False
-    """Whether a digest in --approve need not match, if CI copied it from a plan that no person saw."""
+    """Whether the fresh plan may differ from a digest that CI, and not a person, passed to --approve."""
 
 
 def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
@@ -62,13 +61,12 @@ def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
     if ceiling.is_unplanned:
         listed = enumerated(destructions_and_invocations(planned.resources or ()) or planned.destructions or ())
         return f"it had no plan or preview, and it would {listed}" if listed else ""
-    # From here on, the reviewed plan has another digest, or is provisional and has none. If either plan lists no
-    # resource actions, the two cannot be compared in detail, so a reviewed digest or action counts as exceeded.
+    # If either plan does not list its actions, the plans cannot be compared, so assume that they differ. Only a
+    # provisional plan that lists no action sets no limit.
     if ceiling.resources is None:
         return "the planned values changed" if ceiling.digest else ""
     if planned.resources is None:
         return "its plan no longer lists resource actions" if ceiling.resources or ceiling.digest else ""
-    # Both plans list their actions. Compare those, and also their values if both plans have them.
     if ceiling.values is not None and planned.values is not None and not ceiling.ignores_updates:
         return _describe_excess_by_value(planned, ceiling, ceiling.values)
     return _describe_excess_by_action(planned.resources, ceiling)
@@ -78,7 +76,7 @@ def has_reviewed_digest(planned: Planned, ceiling: Ceiling) -> bool:
     """Return whether a plan is exactly the reviewed one."""
     if ceiling.digest is None:
         return False
-    # If an earlier nyl version made the review, it may have hashed the same plan differently, to `former_digest`.
+    # If an earlier nyl version made the reviewed plan, its digest may be the one that is now called `former_digest`.
     fresh_digests = (planned.digest, planned.former_digest)
     if ceiling.digest in fresh_digests:
         return True
@@ -91,7 +89,7 @@ def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceili
         changes = [change for change in changes if not _creates_or_updates(change)]
     if added := describe_extra_changes(changes, ceiling.resources or ()):
         return f"it would also {added}"
-    # The plan lacks the reviewed digest, so the values of a remaining change may differ.
+    # The actions were reviewed. But if the review has a digest, that digest did not match, so the values may differ.
     return "the planned values changed" if ceiling.digest and changes else ""
 
 
@@ -134,10 +132,11 @@ def differing_pointers_by_address(
 def differing_attributes(planned: Planned, ceiling: Ceiling) -> tuple[str, ...]:
     """Name the attributes whose new values differ from those in the plan file, such as `aws_instance.web.ami`.
 
-    Reports show only the start of the list. Suppose that 20 functions have a new build time, and one has a new image.
-    So that the image is shown, each attribute's first occurrence comes before any repetition.
+    Reports show only the start of the list. If 20 functions have a new build time and one also has a new image, the
+    image must not be cut off. The list therefore has the first occurrence of each attribute before any repetition.
     """
-    digest_covers_values = bool(planned.outline)  # A driver reports an outline only if its digest covers values.
+    # The list explains why a digest differs. Values can be the reason only if the plan has an `outline`.
+    digest_covers_values = bool(planned.outline)
     if not digest_covers_values:
         return ()
     occurrences = Counter[str]()
@@ -154,14 +153,14 @@ def destructions_and_invocations(changes: Iterable[ResourceChange]) -> tuple[Res
 
 
 def _with_any_values(attributes: Mapping[str, str]) -> dict[str, str]:
-    """Mark the reviewed values as unknown, which matches any value. An attribute with a masked name keeps its value."""
+    """Replace each reviewed value with "unknown", which matches any value, unless the attribute's name is masked."""
     return {pointer: value if MASK in pointer else UNKNOWN_VALUE for pointer, value in attributes.items()}
 
 
 def _reviewed_changes(planned: Planned, ceiling: Ceiling) -> Iterator[ResourceChange]:
-    """Yield the changes whose action the reviewed plan covers.
+    """Yield the fresh plan's changes whose action was reviewed.
 
-    Another run may have done part of the work, so that a reviewed creation or replacement has become an update.
+    A reviewed creation or replacement also covers an update, because another run may have done part of the work.
     """
     reviewed_actions = set(ceiling.resources or ())
     created = _created_addresses(ceiling)
@@ -181,16 +180,16 @@ def _creates_or_updates(change: ResourceChange) -> bool:
 
 
 def _has_masked_address(change: ResourceChange) -> bool:
-    plan_digest = change.plan  # Only a masked change has it, so that it equals no change of another plan.
+    plan_digest = change.plan  # nyl sets this field only if it has masked the address.
     return bool(plan_digest)
 
 
 def _differing_pointers(
     values: Mapping[str, str], reviewed: Mapping[str, str], *, is_new_object: bool
 ) -> Iterator[str]:
-    """Yield the JSON pointers of the attributes that differ from the review, unless it showed them as unknown."""
+    """Yield the JSON pointers of the attributes that differ from the review. A value reviewed as unknown may differ."""
     for pointer, value in values.items():
-        # The plan of a new object lists all its attributes, so any other one was reviewed as having no value.
+        # If the object is new, the review lists all its attributes, so an unlisted attribute must have no value.
         expected = reviewed.get(pointer, NO_VALUE if is_new_object else None)
         if value == expected:
             continue

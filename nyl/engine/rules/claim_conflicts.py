@@ -1,13 +1,13 @@
 """Reject the execution or teardown of a unit that claims another unit's resource.
 
-If `dev/db` has applied a Terraform state, and `prod/db` has the same backend key, `execution_error` rejects `prod/db`.
-Each is a `Claimant`, from a commit or from nyl's state. The state's `dev/db` has a receipt, so it is `applied`:
+Suppose that `dev/db` has applied a Terraform state, and `prod/db` has the same backend key. `execution_error` then
+rejects `prod/db`. Each unit is described by a `Claimant`, in which `applied` means that the unit has a receipt:
 
     Claimant("dev", "db", "Terraform", claims={"s3://a/db": "lineage 4f2a, serial 5"}, applied=True)
 
-The claim's value, its *instance ID*, shows that the resource has existed, so the claim is *established*. Until then, it
-is only *reserved*, with the value "". `owners` are the units in any environment's state, and `declared` are those in
-the source commit.
+A claim maps a resource to its *instance ID*. Until the resource exists, the ID is "" and the claim is only *reserved*.
+After that, it is *established*. `owners` are the units in any environment's state, and `declared` are the units in the
+source commit.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -57,7 +57,7 @@ def execution_error(
     declared: Declarations | None = None,
 ) -> NylError | None:
     """Reject an execution on a resource that another unit owns. `unit` is about to use the `wanted` claims."""
-    # If `dev/db` has applied these resources, they are its own. A mere reservation by `prod/db` must not block it.
+    # If the unit has already applied all these resources, another unit's mere reservation must not block it.
     has_applied_all_wanted = unit.applied and wanted.keys() <= established(unit.claims).keys()
     if has_applied_all_wanted:
         owners = (owner for owner in owners if owner.has_had_resources)
@@ -76,26 +76,26 @@ def execution_error(
 
 
 def adoption_error(unit: Claimant, found: Claims, declared: Iterable[Claimant]) -> NylError | None:
-    """Reject a unit whose driver has `found` an existing resource that is new to it, and that another unit declares.
+    """Reject a unit that would start to use an existing resource, `found` by its driver, that another unit declares.
 
     For example, `prod/db` runs for the first time and finds `s3://a/db`, which `dev/db` declares and may have created.
     """
     already_used = established(unit.claims)
-    existing = {name: instance_id for name, instance_id in found.items() if instance_id}  # a reserved one has no ID
+    existing = {name: instance_id for name, instance_id in found.items() if instance_id}
     adopted = {name: instance_id for name, instance_id in existing.items() if name not in already_used}
     return duplicate_error(replace(unit, claims=adopted), declared)
 
 
 def is_new_to(unit: Claimant, found: Claims) -> bool:
-    """Return whether a unit has never had resources, and has not even reserved the `found` ones."""
-    if not found or established(unit.claims):
+    """Return whether a driver has `found` resources that the unit cannot have created."""
+    if not found or established(unit.claims):  # If the unit has had any resource, the found ones may be its own.
         return False
-    # A reservation counts as a use, because a run that reserved `s3://a/db` and then died may have created it.
+    # If the unit has reserved a resource, that resource is not new, because a run may have created it and then died.
     return found.keys().isdisjoint(unit.claims or {})
 
 
 def preview_adoption_error(unit: Claimant, found: Claims) -> NylError | None:
-    """Reject existing resources that a preview did not create, because its removal would destroy them."""
+    """Reject a preview's unit that finds resources it did not create. Removing the preview would destroy them."""
     adopts_existing_resources = established(found) and is_new_to(unit, found)
     if not adopts_existing_resources:
         return None
@@ -106,7 +106,7 @@ def preview_adoption_error(unit: Claimant, found: Claims) -> NylError | None:
 def teardown_error(
     unit: Claimant, wanted: Claims, users: Iterable[Claimant], *, in_preview: bool = False
 ) -> NylError | None:
-    """Reject the teardown of a resource that one of `users`, the recorded and the declared units, also claims."""
+    """Reject a teardown if one of the recorded or declared units, `users`, also claims a `wanted` resource."""
     conflict = _first_conflict(replace(unit, claims=wanted), users)
     if conflict is None:
         return None
@@ -129,7 +129,7 @@ def unreadable_error(unit: Claimant, environment: str, cause: NylError) -> NylEr
 
 
 def dropped_claims_warning(unit: Claimant, dropped: Sequence[str]) -> Diagnostic | None:
-    """Warn about the resources of a recorded script that no declaration claims any longer."""
+    """Warn that a script has claimed the `dropped` resources before, and that no declaration claims them now."""
     if not dropped:
         return None
     return Diagnostic(

@@ -1,7 +1,7 @@
 """Read what dead runs have recorded about each unit, in the order in which they ran.
 
-Suppose that run A deployed `db` and was killed, and so was run B while it executed `db` again. `inherited_entries`
-returns two entries for `db`: that of B, with only a start record, and then that of A, with a checkpoint.
+Suppose that run A deployed `db` and was killed. Run B was then killed while it executed `db` again. For `db`,
+`inherited_entries` returns two *entries*: first B's, which has only a start record, and then A's, with a checkpoint.
 """
 
 from collections.abc import Iterable, Mapping
@@ -34,7 +34,7 @@ class DeadRunCause(Enum):
 
 
 class DeadRunEntry(Struct, frozen=True):
-    """A dead run's record of one unit. If `checkpoint` is None, the unit was still executing at the run's `ending`."""
+    """A dead run's record of one unit. If `checkpoint` is None, the unit was still executing when the run ended."""
 
     unit: str
     run: str
@@ -47,19 +47,19 @@ class DeadRunEntry(Struct, frozen=True):
     approval: Data | None = None
     """The record of the --approve option with which the run started the unit."""
     wait: TeardownWait | None = None
-    """The progress of a teardown, from the checkpoint that became obsolete when the run started the unit again."""
+    """How far a teardown had come, if the run saved that progress and then died while it continued the teardown."""
     is_local: bool = False
     """Whether the run used --local. It held no lease on the remote, so its order among the remote's runs is unknown."""
     attempted_keys: frozenset[str] = frozenset()
-    """The execution keys with which later --local runs failed before any effect."""
+    """The execution keys with which later --local runs failed before any effect. See `_with_failed_attempt`."""
 
     @property
     def work(self) -> Work:
         """Whether the run was executing the unit or tearing it down."""
         if self.checkpoint is not None:
             return self.checkpoint.work
-        torn_down = self.document is not None and self.document.lifecycle is LifecycleState.DELETING
-        return Work.TEARDOWN if torn_down else Work.EXECUTION
+        is_deleting = self.document is not None and self.document.lifecycle is LifecycleState.DELETING
+        return Work.TEARDOWN if is_deleting else Work.EXECUTION
 
     @property
     def is_receipt(self) -> bool:
@@ -74,9 +74,9 @@ class DeadRunEntry(Struct, frozen=True):
 
     @property
     def is_superseded_by_new_inputs(self) -> bool:
-        """Whether the result would no longer apply if the unit's inputs had changed since.
+        """Whether this is a kind of result that applies only while the unit's inputs stay the same.
 
-        That is true of a receipt and of a retryable failure. Any other condition waits for `nyl recover` regardless.
+        A receipt and a retryable failure are of that kind. Other conditions remain even if the inputs change.
         """
         if self.checkpoint is None or self.work is Work.TEARDOWN:
             return False
@@ -92,23 +92,23 @@ def inherited_entries(runs: Mapping[str, RunRef], breaks: Iterable[Break]) -> di
         ref = runs[run]
         for unit in sorted(ref.checkpoints.keys() | ref.record.executing.keys()):
             entry = _entry(unit, run, ref, is_broken=run in broken)
-            older = entries.get(unit, ())
-            if older and entry.is_local and entry.failure_before_effects is not None:
-                entries[unit] = (_with_failed_attempt(older[0], attempt=entry), *older[1:])
+            older_entries = entries.get(unit, ())
+            if older_entries and entry.is_local and entry.failure_before_effects is not None:
+                entries[unit] = (_with_failed_attempt(older_entries[0], attempt=entry), *older_entries[1:])
             else:
-                entries[unit] = (entry, *older)
+                entries[unit] = (entry, *older_entries)
     return entries
 
 
 def sort_runs(runs: Mapping[str, RunRef]) -> list[str]:
     """Sort runs oldest first, placing each after the dead runs whose results it imported."""
-    # `after` lists those dead runs, so a later run has a longer list. This needs no clock.
+    # `record.after` lists the dead runs that preceded a run, so a later run has a longer list. This needs no clock.
     return sorted(runs, key=lambda run: (len(runs[run].record.after), run))
 
 
 def has_later_receipt(observed: ObservedUnit | None, local_run: str) -> bool:
     """Return whether a unit was deployed after a --local run started."""
-    # No lease has ordered such a run, so this compares the run IDs, which sort by their runners' clocks.
+    # A --local run takes no lease on the remote, so only the clocks give an order. Run IDs sort by start time.
     return observed is not None and observed.receipt is not None and observed.receipt.run > local_run
 
 
@@ -150,18 +150,20 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
 def _dead_run_cause(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
     if is_broken:
         return DeadRunCause.BROKEN
-    # The cause matters only for a unit that was still executing. A run that ended with such a unit was cancelled.
+    # The cause is reported only for an unfinished unit. A run that is marked FINISHED with such a unit was cancelled.
     return DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED
 
 
 def _with_failed_attempt(entry: DeadRunEntry, attempt: DeadRunEntry) -> DeadRunEntry:
-    """Merge a later --local `attempt`, which failed before any effect, into the `entry` that stays the newest.
+    """Merge a --local `attempt` that failed before any effect into the unit's previous `entry`.
 
     1. A person deploys a fix of `db` with --local. This is `entry`.
-    2. They edit `db` again, and a second local run fails on a typo. This is `attempt`.
-    3. The next run imports both. The fix is still live, so that is the result to compare with the remote's state.
+    2. They edit `db` again, and a second --local run fails on a typo. This is `attempt`.
+    3. The next run imports both. The fix is still deployed, so `entry` must remain the newest entry.
 
-    The attempt's key shows that the edit was made on top of the fix, so the fix's receipt is imported despite it.
+    The fix's receipt no longer matches the edited inputs, which would normally make `db` uncertain. `attempted_keys`
+    prevents that: it shows that the edit was made on top of the fix.
+
     A run without --local needs no such merge, because it compares the earlier results with the state when it starts.
     """
     failure = attempt.failure_before_effects

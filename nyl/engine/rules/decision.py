@@ -41,25 +41,26 @@ class DecisionStatus(Enum):
 
 
 class Decision(Struct, frozen=True):
-    """A unit's status and the reason for it. With `drifted`, `repaired` or `forced`, a current unit has work."""
+    """A unit's status and the reason for it. `decide` makes the first decision, and `run_rules.permit` completes it."""
 
     status: DecisionStatus
     reason: str = ""
-    """The text for JSON and nyl's state. A `Clauses` is a `str` that can carry another text `for_people`."""
+    """The explanation. If it is a `Clauses`, a subclass of `str`, reports for people can word it differently."""
     recovering: bool = False
     """Whether an uncertain unit runs again without `nyl recover`."""
     inspecting: bool = False
     """Whether the driver must first inspect the effects of an uncertain execution."""
+    # The next three flags are the reasons to run a unit although its receipt has the present key.
     drifted: bool = False
-    """Whether `nyl verify` found drift. False if reverting it has failed and awaits approval: see `readable`."""
+    """Whether `nyl verify` found drift. It is cleared if a failed drift repair awaits approval, to block consumers."""
     repaired: bool = False
-    """Whether a person has changed the unit's resources with `nyl exec` since its receipt."""
+    """Whether a person has changed the unit's resources with `nyl exec`. This is unrelated to a drift repair."""
     forced: bool = False
-    """Whether only --reapply makes the unit run."""
+    """Whether --reapply makes the unit run."""
     restores: bool = False
-    """Whether the driver is asked to revert manual changes too, because of drift or --reapply."""
+    """Whether the driver must also revert manual changes to the resources, because of drift or --reapply."""
     unsafe: bool = False
-    """Whether running a current or `inspecting` unit again may need an approval, as it may not be safe to repeat."""
+    """Whether executing the unit again may need an approval. Set only if the unit is current or `inspecting`."""
     approval: Consent | None = None
     """The --approve option that covers this execution, if any."""
     limit: Permission | None = None
@@ -76,7 +77,7 @@ class Decision(Struct, frozen=True):
 
     @property
     def readable(self) -> bool:
-        """Whether the receipt is current, so that consumers may read it even if the unit has pending work."""
+        """Whether the receipt is still valid, so that consumers may read it even if the unit waits to run again."""
         if self.status is DecisionStatus.AWAITING_APPROVAL:
             return self.drifted or self.repaired or self.forced
         return self.status in (DecisionStatus.CURRENT, DecisionStatus.HELD, DecisionStatus.DRIFTED)
@@ -94,12 +95,12 @@ def decide(
 ) -> Decision:
     """Decide whether a resolved unit runs, is current, or needs an operator.
 
-    For an uncertain unit, the driver's recovery `policy` decides: run it again (`CONVERGE`), let the driver inspect its
-    effects first (`INSPECT`), or wait (`MANUAL`). After an inspection, call this again with its result, `inspected`.
-    If it found the execution complete, `observed` must then have the new receipt instead of the condition.
+    For an uncertain unit, the driver's recovery `policy` applies: run it again (`CONVERGE`), wait for an operator
+    (`MANUAL`), or inspect its effects (`INSPECT`). After an inspection, the caller passes the result as `inspected`.
+    If the execution turned out to be complete, the caller first replaces the condition in `observed` with a receipt.
 
-    `attempted` is whether an unsuccessful execution may have changed the resources since the receipt. A preview
-    environment `always_retries` its failed and uncertain units. `behavior_version` only affects the reason's wording.
+    `attempted` is whether an unsuccessful execution may have changed the resources since the receipt. `always_retries`
+    is set in a preview. `behavior_version` affects only the reason's wording.
     """
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
@@ -115,7 +116,7 @@ def decide(
         # If this receipt comes from an inspection, the unit was uncertain, so running it still counts as a recovery.
         was_uncertain = isinstance(inspected, Succeeded)
         return Decision(DecisionStatus.READY, reason, recovering=was_uncertain)
-    # After the revert of a half-applied change, the key matches again, but the resources may not.
+    # If a half-applied change was reverted in Git, the key matches again, but the resources may not.
     if attempted:
         return Decision(DecisionStatus.READY, "an unfinished attempt may have changed it since its last success")
     return Decision(DecisionStatus.CURRENT)
@@ -123,7 +124,7 @@ def decide(
 
 def outdated_reason(receipt: Receipt, behavior_version: int) -> str:
     """Explain why a receipt's execution key no longer matches."""
-    # The behavior version is part of every key. A driver increases it to run all its units again.
+    # A driver increases its behavior version, which is part of every key, to make all its units run again.
     if receipt.behavior_version != behavior_version:
         return f"driver behavior version changed from {receipt.behavior_version} to {behavior_version}"
     return Clauses(INPUTS_CHANGED)
@@ -138,7 +139,7 @@ def decide_rerun(decision: Decision, inputs: InputRecord | None, observed: Obser
 
 
 def decide_rotation(decision: Decision, keys: Sequence[str]) -> Decision:
-    """Make a current unit run again if `secrets.redeploy` deploys a new value of these secrets to it."""
+    """Make a current unit run again to receive the new values of the secrets `keys`, as `secrets.redeploy` requires."""
     if decision.status is DecisionStatus.CURRENT and keys:
         return Decision(DecisionStatus.READY, rotation_reason(keys))
     return decision
@@ -159,9 +160,9 @@ def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) ->
 
 
 def decide_blocked(why: str, observed: ObservedUnit | None, cause: Cause = Cause.PRODUCER) -> Decision:
-    """Decide for a unit whose producers are not ready. Uncertain takes precedence over blocked."""
+    """Decide for a unit whose producers are not ready."""
     condition = observed.condition if observed else None
-    # "Blocked" would hide that an interrupted execution may have had effects.
+    # If an execution was interrupted, the unit stays uncertain, because "blocked" would hide its possible effects.
     if condition is not None and condition.state is ConditionState.UNCERTAIN and condition.work is Work.EXECUTION:
         return uncertain_decision(condition.reason)
     return blocked(cause, why)
@@ -173,7 +174,7 @@ def blocked(cause: Cause, why: str) -> Decision:
 
 
 def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: bool) -> bool:
-    """Return whether a unit is back at its receipt's inputs after other inputs failed without any effect."""
+    """Return whether a change failed without any effect and was then reverted, so that the receipt applies again."""
     if attempted or observed is None:
         return False
     if observed.condition is None or observed.receipt is None:
@@ -201,7 +202,7 @@ def uncertain_decision(reason: str) -> Decision:
 
 
 def drifted_decision(reason: str, lifted_by: NeededOptions) -> Decision:
-    """Return the decision for a unit whose drift only a run with the options `lifted_by` repairs."""
+    """Return the decision for a unit whose drift this run leaves. `lifted_by` has the options that would repair it."""
     return Decision(DecisionStatus.DRIFTED, reason, drifted=True, stop=Stop(Cause.DRIFTED, reason, lifted_by))
 
 
@@ -214,7 +215,7 @@ def _decide_condition(
             return Decision(DecisionStatus.READY, _retry_reason(condition, key))
         stop = failure_stop(condition.reason, condition.category, retryable=False)
         return Decision(DecisionStatus.FAILED, condition.reason, stop=stop)
-    # The execution may have had effects. It runs again only if that is harmless, or an inspection found none.
+    # The unit is uncertain. It runs again only if repeating it is harmless, or if an inspection found no effects.
     if condition.needs_operator:
         return uncertain_decision(condition.reason)
     if policy is RecoveryPolicy.CONVERGE:
@@ -234,8 +235,7 @@ def _decide_condition(
 def _retry_reason(condition: Condition, key: str | None) -> str:
     reason = f"the last execution failed and may be retried: {condition.reason}"
     if key is not None and key != condition.execution_key:
-        # The stored error is about earlier inputs. A person who has just pushed a fix would read it as the fix having
-        # failed, so the text for people leaves it out.
+        # The stored error is about earlier inputs. The text for people omits it, or they would blame their new commit.
         return Clauses(Phrase(reason, for_people="its inputs changed after the last execution failed"))
     if condition.category == FailureCategory.POLICY:
         return Clauses(Phrase(reason, for_people=f"{condition.reason} in the last run"))

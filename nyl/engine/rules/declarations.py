@@ -1,10 +1,10 @@
-"""Decide how a unit in nyl's state is removed: whether it is torn down, retained or released, and how that is retried.
+"""Decide whether a removed unit is torn down, retained or released, and how an interrupted unit recovers.
 
-Suppose that one commit gives `db` the `deletionPolicy` Retain, and the next deletes its file. nyl's state may still
-have the default, Teardown, because the environment skipped the first commit, or the unit was disabled or blocked. The
-policy therefore comes from the unit's newest declarations in the source history, which `lineage.py` finds:
+Suppose that one commit gives `db` the `deletionPolicy` Retain, and the next deletes its file. If the environment
+skipped the first commit, nyl's state still has the default policy, Teardown. The policy therefore comes from the unit's
+newest declarations in the source history. There can be several, because each merged branch can have its own.
 
-1. `decide_policy` reduces their policies to one. Each merged branch can have its own.
+1. `decide_policy` reduces their policies to one.
 2. `RecordedKinds.leaving_effect` combines that policy with what the unit's driver can do.
 """
 
@@ -38,13 +38,13 @@ def decide_policy(
     `newest` has the policies of the newest declarations, by commit. `recorded` has the `(commit, policy)` pairs from
     nyl's state. A Retain in either applies, unless a Teardown in `newest` supersedes it.
 
-    `teardown_supersedes(R, T)` tells whether someone changed the Retain at commit R to the Teardown at commit T:
+    `teardown_supersedes(R, T)` returns whether someone changed the Retain at commit R to the Teardown at commit T:
 
-        R -> T          Yes: T descends from R.
-        R <- A -> T     Only if the unit had Retain at A, where the two forked.
-        T -> R          No: T is older than the Retain, as in a rollback.
+        T descends from R                 yes
+        R descends from T                 no, because the Retain is newer, as in a rollback to T
+        R and T are on separate branches  only if the unit already had Retain where the branches forked
 
-    A policy is None if its declaration cannot be rendered. It might be Retain, so it must be superseded likewise.
+    A policy is None if its declaration cannot be rendered. It might be Retain, so it too applies unless superseded.
     """
     teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
     policies_in_force = set[DeletionPolicy | None]()
@@ -60,22 +60,19 @@ def decide_policy(
 
 
 class RecordedKinds(Struct, frozen=True):
-    """Decides how a unit in nyl's state is removed or retried, from the driver of its kind and its deletion policy.
-
-    It also collects two results of a run's checks of the leaving units: callers fill `policies` and `warnings`.
-    """
+    """Answers questions about the units in nyl's state, from the drivers of their kinds and their deletion policies."""
 
     driver_of: Callable[[UnitIdentity], Driver | None]
     """Returns None if the driver is not installed."""
     policies: dict[str, DeletionPolicy] = field(default_factory=dict)
-    """The policies that a run took from newer declarations, by uid. They still apply after it rereads the state."""
+    """Unit's uid -> the policy that overrides its recorded one. A run adds the policies of newer declarations here."""
     warnings: list[Diagnostic] = field(default_factory=list)
-    """The warnings about units that the run retains although their declared policy is Teardown."""
+    """The run adds a warning here for each unit that it retains although the declared policy is Teardown."""
     always_retries: bool = False
     """Whether every unit is safe to repeat (`CONVERGE`), whatever its driver says, as in a preview environment."""
 
     def with_policy(self, document: DesiredUnit, policy: DeletionPolicy | None = None) -> DesiredUnit:
-        """Return the document with `policy`, or else with its entry in `policies`."""
+        """Return the document with its deletion policy set to `policy`, or by default to its entry in `policies`."""
         policy = policy or self.policies.get(document.unit.uid or "")
         if policy is None:
             return document
@@ -105,9 +102,8 @@ class RecordedKinds(Struct, frozen=True):
             return LeavingEffect.RELEASE
         if has_retain:
             return LeavingEffect.RETAIN
-        # `forwardOnly` forbids running a unit, such as a migration, at a commit older than its receipt's. Releasing the
-        # unit would delete that receipt, and with it the check. If the driver's schema has a field of that name
-        # for its own purpose, there is no such check.
+        # If the unit has `forwardOnly`, it is retained, because nyl needs its receipt to refuse running it at an older
+        # commit. This does not apply if the driver defines a field of the same name for its own purpose.
         if is_forward_only(document.spec) and not defines_field(self.driver_of(document.unit), "forwardOnly"):
             return LeavingEffect.RETAIN
         return LeavingEffect.RELEASE
@@ -170,10 +166,11 @@ def policy_of(spec: Data) -> DeletionPolicy:
 def spared_since(document: DesiredUnit) -> str | None:
     """If a unit is a tombstone only because a hotfix lacks it, return the last deployed commit that declared it.
 
-    Suppose that a hotfix branches off before `db` was added. It lacks `db`, but did not remove it, so `db` is *spared*:
-    it stays as a tombstone until a commit declares or removes it. Its deletion policy can change until then.
+    Suppose that a hotfix branches off before `db` was added. The hotfix lacks `db`, but no commit has removed `db`, so
+    nyl *spares* it: `db` is kept as a tombstone, whose deletion policy a later commit can still change.
     """
-    # nyl 0.3.0 never clears the field, so it is stale if `db` has been declared again, or then removed with Retain.
+    # The field may be stale, because nyl 0.3.0 never clears it. It is stale if the unit was declared again (so it is no
+    # longer a tombstone), or was later removed with Retain.
     if not is_tombstone(document) or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return None
     return document.spared_since
@@ -183,5 +180,5 @@ def can_change_policy(document: DesiredUnit) -> bool:
     """Return whether a new declaration can still change a recorded unit's deletion policy."""
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None
-    has_incarnation = document.unit.uid is not None  # It has none if it has never run, or was torn down.
+    has_incarnation = document.unit.uid is not None  # A unit has no uid if it has never run, or was torn down.
     return has_incarnation and not is_permanent_tombstone and not is_requested_or_started(document)

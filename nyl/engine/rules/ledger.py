@@ -1,8 +1,10 @@
 """Keep a run's results on top of the state that it read.
 
-Suppose that a run executes `db`, whose output `app` reads. The new receipt is not on the state's branches yet, but
-`Ledger.observed_of("db")` already returns it. The run adds its results to `desired` and `results`, and reads units with
-`desired_of` and `observed_of`. `import_result` adds the results of dead runs in the same way.
+Suppose that a run executes `db`, whose output `app` reads. The new receipt is not in nyl's state yet, but
+`Ledger.observed_of("db")` already returns it.
+
+The run writes each unit's desired document to `desired`, and its result to `results`. `desired_of` and `observed_of`
+look there first, and then in `snapshot`, the state that the run read. `import_result` adds the results of dead runs.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -57,13 +59,13 @@ class Ledger(Struct, dict=True):
     results: dict[str, Checkpoint] = {}
     """Each unit's newest result, if this run obtained or imported one."""
     holds: dict[str, Hold] = {}
-    """The holds that `nyl hold` sent to this run, or to a dead run that it imports, while that run had the lease."""
+    """The holds to record. `nyl hold` sends a hold to the run that has the lease: this run, or a dead one."""
     takeover: Takeover = field(default_factory=Takeover)
     """The dead runs that this run imports, and their results that are still to be imported."""
     dropped: set[str] = field(default_factory=set)
-    """Units whose records this run deletes. One that must stay held keeps a document in `desired`."""
+    """Units whose records this run deletes. If such a unit must stay held, it keeps a document in `desired`."""
 
-    # What the run has found out about units, for its later decisions and its report.
+    # The run's notes about units, for its later decisions and its report.
     inspected: dict[str, InspectOutcome] = {}
     """What the driver of an uncertain unit found when this run inspected its resources."""
     replanned: dict[str, str] = {}
@@ -73,13 +75,13 @@ class Ledger(Struct, dict=True):
     before_renames: StateSnapshot | None = None
     """The state as it is stored, if there are renames."""
     look_alikes: Mapping[str, LookAlike] = {}
-    """The unit that a leaving one resembles."""
+    """Leaving unit -> the unit that it resembles."""
     rolled_back: frozenset[str] = frozenset()
-    """If v2 added `service` and the run rolls back to v1, this has `service`: it leaves, but no commit removed it."""
+    """The units that leave only because the run deploys an older commit, from before they were added."""
     stopped: dict[str, LimitExceeded] = {}
     """The plan that this run made and was not allowed to apply, and why."""
     replacements: Mapping[str, tuple[str, ...]] = {}
-    """If v2 also removed the script `job`, this is `{"job": ("service",)}`, because `service` may have replaced it."""
+    """Script that a rollback brings back -> the newer units that may have replaced it, for a warning."""
 
     # The inputs of the property `attestations`, by unit.
     dependencies: dict[str, Dependencies] = {}
@@ -90,15 +92,15 @@ class Ledger(Struct, dict=True):
     """The results of the released units that `restore` has brought back."""
 
     def overlay(self, snapshot: StateSnapshot) -> "Ledger":
-        """Return a copy of the ledger that is based on `snapshot`, with the `renames` applied to it."""
+        """Return a copy of the ledger on top of another snapshot, whose units it renames according to `renames`."""
         if not self.renames:
             return replace(self, snapshot=snapshot)
         renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
         new_names = self.renames.values()
-        # If `db` becomes `store`, the state may already have a `store`. Keep that record's attempts and its hold.
+        # If the state already has a record under a new name, the rename overwrites it. Keep its attempts and its hold.
         renamed = with_inherited_attempts(renamed, snapshot, new_names)
-        replaced = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
-        kept_holds = {document.unit.name: document.hold for document in replaced if document.hold}
+        overwritten = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
+        kept_holds = {document.unit.name: document.hold for document in overwritten if document.hold}
         return replace(self, snapshot=renamed, before_renames=snapshot, holds=kept_holds | self.holds)
 
     def moved_from(self, unit: str) -> str | None:
@@ -142,7 +144,7 @@ class Ledger(Struct, dict=True):
         self.restored[name] = result.observed
 
     def drop(self, unit: str, kept: DesiredUnit | None = None) -> None:
-        """Delete a unit's records. `kept` becomes its desired document, if it is given."""
+        """Delete a unit's records. If `kept` is given, it remains as the unit's desired document."""
         self.dropped.add(unit)
         self.desired.pop(unit, None)
         self.results.pop(unit, None)
@@ -198,14 +200,12 @@ class Ledger(Struct, dict=True):
         return hold.reason if hold else ""
 
     def write_holds(self, declared: DeclaredKinds) -> None:
-        """Apply the holds that the run received, even to units that it has already finished.
-
-        A unit that the run removed keeps its last document, held and without a uid, so that no run recreates it.
-        """
+        """Write `holds` to the units' desired documents, even for units that the run has already finished."""
         for held_name, hold in self.holds.items():
             unit = self.renames.get(held_name, held_name)
             latest = self.desired_of(unit)
             in_snapshot = self.snapshot.desired.get(unit)
+            # If the run has removed the unit, its last document stays as a hold, so that no run recreates the unit.
             if latest is None and in_snapshot is not None:
                 self.desired[unit] = held_without_incarnation(in_snapshot, hold)
             else:
@@ -274,19 +274,18 @@ class Ledger(Struct, dict=True):
 
 
 def with_inherited_attempts(after: StateSnapshot, before: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
-    """Keep the attempts and failures of the records that a rename replaces. `units` are the new names.
+    """Return `after` with the attempts and failures of the records that renames overwrote. `units` are the new names.
 
-    Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added. In the state
-    `before`, `store` has the record of that failure. In the state `after`, it has the record of `db`. The result is
-    `after` with the failed attempt added to `store`, because it may have changed the resources. An attempt with the
-    same inputs as `db` is not added.
+    Suppose that `db` is renamed to `store` without `movedFrom`, so `store` runs as a new unit and fails. Once
+    `movedFrom` is added, the record of `db` overwrites that of `store`. The failed attempt may have changed the
+    resources, so it is copied from the snapshot `before` the rename, unless it had the same inputs as `db`.
     """
     desired = dict(after.desired)
     observed = dict(after.observed)
     for unit in desired.keys() & set(units):
-        replaced = before.desired.get(unit)
-        replaced_result = before.observed.get(unit)
-        desired[unit], result = inherit_attempts(desired[unit], observed.get(unit), replaced, replaced_result)
+        overwritten = before.desired.get(unit)
+        overwritten_result = before.observed.get(unit)
+        desired[unit], result = inherit_attempts(desired[unit], observed.get(unit), overwritten, overwritten_result)
         if result is not None:
             observed[unit] = result
     return replace(after, desired=desired, observed=observed)

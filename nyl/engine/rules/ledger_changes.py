@@ -1,7 +1,7 @@
 """Derive the changes that a run commits to the state from its ledger.
 
-If a run has executed `db` and imported a dead run, its transition commit writes the documents of `db` and deletes the
-dead run's ref. `ledger.snapshot` is the state that the run read, and `ledger.takeover.runs` are the dead runs.
+If a run has executed `db` and imported a dead run, its `Transition` writes the documents of `db` and deletes the dead
+run's ref. `ledger.snapshot` is the state that the run read, except that renamed units already have their new names.
 """
 
 from collections.abc import Mapping
@@ -19,11 +19,11 @@ _T = TypeVar("_T")
 
 
 def written_documents(ledger: Ledger) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
-    """Return the documents that differ from the snapshot, with None for deleted ones."""
+    """Return the desired and the observed documents that differ from the snapshot. None marks a deleted document."""
     snapshot = ledger.snapshot
     deleted = (name for name in ledger.dropped if name in snapshot.desired and name not in ledger.desired)
     desired: dict[str, DesiredUnit | None] = dict.fromkeys(deleted)
-    # A document lists the unit's unsuccessful executions (attempts). They are void once it has succeeded again.
+    # A desired document lists unsuccessful executions (attempts). If the unit has since succeeded, they are dropped.
     latest = {name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.desired.items()}
     desired |= {name: doc for name, doc in latest.items() if snapshot.desired.get(name) != doc}
 
@@ -38,7 +38,12 @@ def written_documents(ledger: Ledger) -> tuple[Mapping[str, DesiredUnit | None],
 
 
 def with_renames(transition: Transition, ledger: Ledger) -> Transition:
-    """Extend a transition so that it also moves the files of renamed units."""
+    """Extend a transition so that it also moves the files of renamed units.
+
+    If `db` is renamed to `store`, only `stored` has `db`, and only `renamed` has `store`. Their difference therefore
+    deletes the first and writes the second. Artifacts and `observations`, the results of `nyl verify`, are deleted with
+    their unit, so they only need to be written under the new name.
+    """
     stored = ledger.before_renames
     renamed = ledger.snapshot
     if stored is None:
@@ -58,15 +63,15 @@ def with_renames(transition: Transition, ledger: Ledger) -> Transition:
 
 
 def changed_documents(before: Mapping[str, _T], after: Mapping[str, _T | None]) -> dict[str, _T | None]:
-    """Return the documents that differ, by unit; None for a deleted one."""
+    """Return the documents that differ, by unit. None marks a deleted document."""
     return {unit: after.get(unit) for unit in {**before, **after} if before.get(unit) != after.get(unit)}
 
 
 def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> EnvironmentRecord | None:
     """Return the environment's record with the source commit of the last imported reconcile, or None if unchanged.
 
-    Suppose that a dead run deployed the hotfix `h1` with --source. The record must not present `h1` as an ordinary
-    deployment, so the caller passes an `override`, the mark of --source. It is stored with `h1` as its commit.
+    Pass `override` if an earlier run, such as the dead one, chose its commit with --source. The new record gets that
+    override, updated to the imported commit. Without `override`, the record shows an ordinary deployment.
     """
     record = ledger.snapshot.environment_record
     commits = reconciled_commits(ledger.takeover.runs)
@@ -80,10 +85,10 @@ def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> E
 
 
 def consumed_refs(ledger: Ledger, run: str) -> Consumption:
-    """Return the refs of dead runs that `run` deletes with its transition commit.
+    """Return the refs that the transition commit of `run` deletes or keeps.
 
-    If `db` is still uncertain, `nyl recover --accept` needs the result that a dead run has for it. That run's ref is
-    deleted too, but a copy remains as an *evidence ref* until no uncertain unit needs it.
+    All other runs' refs are deleted. But if `db` is still uncertain, `nyl recover --accept` needs the result that a
+    dead run has for `db`. That run's ref is then copied to an *evidence ref*, which stays until no unit needs it.
     """
     snapshot = ledger.snapshot
     latest_observed = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}

@@ -3,8 +3,8 @@
 After a rollback of `prod` from v2 to v1, the next merge's job stops with `paused_error`. Its fix, from `resume_step`,
 advises merging a fix or a revert. A *step* is such a sentence of advice.
 
-A `Sentence` is a `str` that remembers its parts, so that a report can adapt its commands and phrases. A `Phrase` has
-optional wordings `for_people` (outside JSON) and `in_workflow` (in a GitHub job).
+A `Sentence` is a `str` that remembers its parts, so that a report can reword them. A `Phrase` is a part with a default
+text, which JSON uses. It may have another text `for_people`, and a third for a GitHub job, `in_workflow`.
 """
 
 from nyl.core.codes import Code
@@ -14,8 +14,8 @@ from nyl.engine.rules.repeat_commands import rollback_range
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import Pause
 
-# These phrases are public so that a job's report can recognize them, and reword one that does not suit its workflows.
-# In messages, "current" and "up-to-date" workflows are those that this version of nyl generates.
+# These phrases are public so that the report of a GitHub job can recognize and reword them.
+# In messages, "current" and "up-to-date" workflows both mean those that this version of nyl generates.
 EFFECT_OF_PAUSE = Phrase(
     "Current generated workflows will not deploy it without an approval or a new promotion. `nyl reconcile` still will."
 )
@@ -40,7 +40,7 @@ class UnconfirmedPause(NylError):
 
 
 def pause_warning(environment: str, pause: Pause, fix: str, *, undoes_rollback: bool = False) -> Diagnostic:
-    """Build the warning of a paused environment. A plan that `undoes_rollback` first cautions its reviewer."""
+    """Warn that an environment is paused. If a plan `undoes_rollback`, a workflow also cautions the plan's reviewer."""
     caution = _APPROVAL_RESUMES if undoes_rollback else ""
     message = Sentence(caution, _describe_rollback(environment, pause), " ", EFFECT_OF_PAUSE)
     return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment)
@@ -57,7 +57,7 @@ def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
 
 
 def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = None) -> Diagnostic:
-    """Warn that a run ends a pause. Its fix offers `nyl rollback` if given the `deployed` commit."""
+    """Warn that a run ends a pause. To offer `nyl rollback` in the fix, pass the commit that the run has `deployed`."""
     return Diagnostic(
         Code.ENVIRONMENT_RESUMED,
         f"{_describe_rollback(environment, pause)} This run ends the rollback, and automatic deployments resume.",
@@ -68,9 +68,9 @@ def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = No
 
 
 def _how_to_roll_back(environment: str, pause: Pause, deployed: str | None) -> Phrase:
-    """Return " with <command>": a reconcile in JSON, `nyl rollback` for people if possible, and "" in a workflow."""
-    # If the rollback covered only some units, or a hotfix has followed it, `prod` was not entirely at v1 before this
-    # run. No command is offered then, because deploying v1 would not restore that situation.
+    """Return the end of the advice to roll back again: " with <command>", or "" in a workflow."""
+    # `current_commit` is the commit that all units ran during the pause. It differs from the restored commit after a
+    # hotfix, or after a rollback of only some units. No command is offered then, as it would not restore that state.
     all_units_ran_restored_commit = pause.current_commit == pause.restored_commit
     if not all_units_ran_restored_commit:
         return Phrase("", in_workflow="")
@@ -90,7 +90,7 @@ def paused_error(environment: Environment, pause: Pause) -> NylError:
 
 
 def overtaken_error(environment: str, planned_against: str, deployed: str) -> NylError:
-    """Build the error of a rollback that was approved too late: it was planned against v2, but v3 is now deployed."""
+    """Build the error of a rollback that was approved too late, after another commit had been `deployed`."""
     return NylError(
         Code.SOURCE_SUPERSEDED,
         f"{environment} was at commit {planned_against[:12]} when this run was planned, but {deployed[:12]} has been "
@@ -121,7 +121,7 @@ def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
     approval = Sentence("; if its job stops, ", APPROVE_JOB)
     if is_plan:
         approval = Sentence(approval, "; a required reviewer who approves this deployment also ends the rollback")
-    # As plain text, the command gets no warning that it would undo the rollback. After the fix, that would be wrong.
+    # A plain `str` keeps reports from warning that the command undoes the rollback. After a fix, that would be wrong.
     plain_text = str(command("reconcile", environment.name))
     return Sentence(step, Phrase(f", then run {plain_text}", in_workflow=approval))
 

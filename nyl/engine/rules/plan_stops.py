@@ -4,11 +4,11 @@ Suppose that a person reviews a plan that resizes `db`, and passes it to `nyl re
 again before it applies anything. If that fresh plan also deletes a disk, `check_change` returns a `Stop`, which says
 why the unit waits and which options continue it.
 
-The unit's `Permission` has its approval and its limits. One limit is the *ceiling*: the reviewed plan. Another comes
-from `--shown pr.json`, with which a run destroys only what a person has seen in that plan file.
+The unit's `Permission` has its approval and its limits, which `_stops_in_order` checks. One limit is the *ceiling*, the
+reviewed plan. Another comes from `--shown pr.json`, which allows only the destructions that this plan file shows.
 
-A script is *varying* if its `plan` step prints different text each time. No digest of that text could match again, so
-its change digest is its execution key.
+A script is *varying* if its `plan` step prints different text each time. A digest of that text would never match again,
+so the script reports its execution key as its change digest. `planned.digest == ceiling.key` detects such a script.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -45,14 +45,14 @@ _APPROVAL_OF_PLAN = NeededOptions(approval=True, has_plan=True)
 def check_change(planned: Planned, permission: Permission, policies: "Sequence[PolicyResult]" = ()) -> Stop | None:
     """Return why a plan must not be applied, or None.
 
-    `policies` are the results of its policy checks. A failed one may need a *waiver*, an approval that accepts it.
+    `policies` are the results of the plan's policy checks. A failed check may need a *waiver*, an approval by digest.
     """
     permission = permission.with_change_digest(planned, policies)
     first_stop = next(_stops_in_order(planned, permission), None)
     stop = _with_waiver(first_stop, policies)
     if stop is None or not stop.needs_consent or not _may_vary(planned, permission):
         return stop
-    # If the plan has a timestamp, an approval of its change digest would never match. Offer to approve its outline.
+    # If a value differs in each plan, no approval of the change digest can match. Offer to approve the plan's outline.
     return replace(
         stop,
         plan_may_vary=True,
@@ -66,7 +66,7 @@ def _stops_in_order(planned: Planned, permission: Permission) -> Iterator[Stop]:
     ceiling = permission.ceiling
     approved_digest = _approved_digest(planned, permission)
     is_approved_by_digest = approved_digest == planned.digest
-    # If the branch has a newer commit, that commit may still need the resources. Destroying is left to its run.
+    # If the branch has a newer commit, this run must not destroy resources, because that commit may still need them.
     if ceiling.newer_commit_message and (destroyed := _destroyed_resources(planned)):
         yield Stop(Cause.NEWER_COMMIT, f"it would {destroyed}, so {ceiling.newer_commit_message}")
     # An approval with this plan's digest lets it exceed the ceiling.
@@ -74,11 +74,12 @@ def _stops_in_order(planned: Planned, permission: Permission) -> Iterator[Stop]:
         yield _unreviewed_stop(Cause.OUTSIDE_PLAN, excess, planned, ceiling)
     if permission.destruction_needs_showing and (unseen := _describe_unseen(planned, permission)):
         yield _unreviewed_stop(Cause.UNSEEN, unseen, planned, ceiling)
-    # Without an approved digest, the guards against data loss apply. With one, the plan must have that digest.
+    # If no digest was approved, a plan that can lose data may have to wait. If one was, the plan must have that digest.
     if approved_digest is None:
         yield from _losses_without_digest(planned, permission)
     elif not is_approved_by_digest:
         yield plan_differs(planned.digest)
+    # This limit is set only for a unit with `when: destructive` that has no approval.
     if permission.destruction_needs_approval and (why := destruction_reason(planned)):
         yield Stop(Cause.DESTRUCTIVE, why, _APPROVAL_OF_PLAN)
 
@@ -90,8 +91,8 @@ def _approved_digest(planned: Planned, permission: Permission) -> str | None:
     approval = permission.approval
     if approval is None:
         return None
-    # If CI copied the digest from a plan that no person saw, a mismatch is no reason to stop, because no one relied on
-    # that plan's values. The digest is disregarded, so the ceiling and the guards against data loss still apply.
+    # If CI copied the digest from a plan that no person saw, a mismatch does not stop the unit, because no one relied
+    # on that plan's values. The unit is then checked as if no digest had been approved.
     if permission.ceiling.ignores_copied_digest and not approval.by_person and approval.digest != planned.digest:
         return None
     return approval.digest
@@ -99,10 +100,10 @@ def _approved_digest(planned: Planned, permission: Permission) -> str | None:
 
 def _is_varying_script_covered_by_review(planned: Planned, permission: Permission) -> bool:
     approval = permission.approval
-    # A person who entered a digest has approved one particular text, which a varying plan cannot confirm.
+    # If a person passed a digest to --approve, that digest decides, and the review cannot replace it.
     if approval is not None and approval.by_person and approval.digest is not None:
         return False
-    # `accepts_key` is set for a script that may be varying. The review then covers it while its key is unchanged.
+    # Otherwise the review covers a varying script whose key is unchanged, if the ceiling allows that (`accepts_key`).
     return permission.ceiling.accepts_key and planned.digest == permission.ceiling.key
 
 
@@ -110,7 +111,7 @@ def _unreviewed_stop(cause: Cause, why: str, planned: Planned, ceiling: Ceiling)
     is_varying_script = planned.digest == ceiling.key
     if cause is Cause.OUTSIDE_PLAN and is_varying_script:
         why = "the `plan` step prints different text each time, so approve the digest of the unit's inputs"
-    elif ceiling.digest not in (None, planned.digest, planned.former_digest):  # as an older nyl printed it
+    elif ceiling.digest not in (None, planned.digest, planned.former_digest):  # The reviewed plan has another digest.
         reviewed_hex = str(ceiling.digest).partition(":")[2]
         why += f"; the reviewed digest began with {reviewed_hex[:12]}"
     text = with_new_digest(f"{NOT_REVIEWED}: {why}", planned.digest)
@@ -139,12 +140,13 @@ def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator
     lost = enumerated(lost_resources(planned.resources or ()))
     if not lost:
         return
-    # With --local, a commit that this clone has never fetched may have created the resource.
+    # If a --local run finds an unknown version of Terraform's state, a newer commit may have added the resource.
     if permission.known_states is not None and planned.state_version not in permission.known_states:
         why = f"it would {lost}, and Terraform's state may have changed since this clone's last pull (--local)"
         yield Stop(Cause.OUTDATED_CLONE, why, _APPROVAL_OF_PLAN)
     if permission.destruction_needs_digest:
-        # `nyl rollback` and `confirm` in nyl.toml set this limit without --no-destroy. Only they guard all volumes.
+        # The message mentions --no-destroy only if the user passed it. The limit can also come from `nyl rollback` or
+        # from `confirm` in nyl.toml, and only those two set `VolumeGuard.ALL`.
         is_rollback_or_confirm = permission.volumes is VolumeGuard.ALL
         why = "which can lose data" if is_rollback_or_confirm else "and the run has --no-destroy"
         yield Stop(permission.loss_cause, f"it would {lost}, {why}", _APPROVAL_OF_PLAN)
@@ -198,8 +200,8 @@ def _may_vary(planned: Planned, permission: Permission) -> bool:
     differs_from_approval = _approved_digest(planned, permission) not in (None, planned.digest)
     if differs_from_approval or differing_pointers_by_address(planned, ceiling, ceiling.values):
         return True
-    # A script's text and a deleted object's values cannot be compared as attributes, but the digest covers them. If the
-    # digest differs although the plan has no new action, one of them may have changed.
+    # The digest also covers values that are not compared above, such as a timestamp in a script's plan or in a deleted
+    # object. If the digest differs although the plan has no new action, such a value may have changed.
     has_other_digest = ceiling.digest is not None and not has_reviewed_digest(planned, ceiling)
     return has_other_digest and _actions(planned.resources).issubset(_actions(ceiling.resources))
 
@@ -210,7 +212,7 @@ def _actions(changes: Iterable[ResourceChange] | None) -> set[tuple[str, Resourc
 
 @dataclass(frozen=True)
 class LimitExceeded(AwaitingApproval):
-    """A `Stop` from `check_change` and the stopped plan, as an outcome: the type that an execution must return."""
+    """The outcome of an execution whose plan `check_change` has stopped."""
 
     reason: str
     planned: Planned | None = None
@@ -222,7 +224,7 @@ class LimitExceeded(AwaitingApproval):
 
     @property
     def stop(self) -> Stop:
-        """The stop, which an approval of the plan lifts unless a newer commit has taken over."""
+        """The outcome as a `Stop`. Approving the plan lifts it, unless the cause is a newer commit."""
         lifted_by = None if self.cause is Cause.NEWER_COMMIT else _APPROVAL_OF_PLAN
         return self.with_outline(Stop(self.cause, self.reason, lifted_by))
 

@@ -32,7 +32,8 @@ def find_renames(
 ) -> dict[str, str]:
     """Map old to new names for the renames that are not recorded yet. Raises NYL-MOVE-INVALID.
 
-    `units` is the ownership set. `dead` has the dead runs of `state.runs`, translated to the stored names.
+    `units` is the ownership set. `dead` has the dead runs, with each unit under its stored name (`db`). `state.runs`
+    has the same runs with the names that they used (`store`).
     """
     desired, observed = _documents_with_dead_runs(state, dead)
     leaving = {name: document for name, document in desired.items() if name not in units}
@@ -42,14 +43,14 @@ def find_renames(
     free_names = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
 
     # 1. Match by `movedFrom`.
-    untranslated_runs = [state.runs[run] for run in dead]
-    stored_names = _stored_names_of_dead_run_units(untranslated_runs, desired)
+    runs_with_own_names = [state.runs[run] for run in dead]
+    stored_names = _stored_names_of_dead_run_units(runs_with_own_names, desired)
     moves = list[tuple[str, str]]()
     for name, unit in units.items():
         moves += [(old, name) for old in _declared_old_names(unit, leaving, stored_names.get(name))]
 
-    # 2. Match the rest by a name that both have had. If the rename to `store` is reverted, `db` has no `movedFrom`, but
-    # the record of `store` remembers that it was called `db`.
+    # 2. Match the rest by their former names. If the rename to `store` is reverted, `db` has no `movedFrom`, but the
+    # record of `store` shows that it was called `db`.
     unmatched_new = [units[name] for name in sorted(free_names - {new for _, new in moves})]
     unmatched_old = sorted(leaving.keys() - {old for old, _ in moves})
     previous_units = state.environment_record.ownership if state.environment_record else ()
@@ -82,7 +83,7 @@ def _documents_with_dead_runs(
 ) -> tuple[dict[str, DesiredUnit], dict[str, ObservedUnit | None]]:
     desired = dict(state.desired)
     observed = dict[str, ObservedUnit | None](state.observed)
-    for name, entries_newest_first in inherited_entries(dead, breaks=()).items():  # `breaks` affects only messages.
+    for name, entries_newest_first in inherited_entries(dead, breaks=()).items():
         newest = entries_newest_first[0]
         if newest.document is not None:
             desired[name] = newest.document
@@ -99,12 +100,12 @@ def _stored_names_of_dead_run_units(
 
 
 def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], stored_name: str | None) -> list[str]:
-    """Return the leaving units that a unit's `movedFrom` lists. `stored_name` is `db` if a dead run renamed it."""
+    """Return the leaving units that a unit's `movedFrom` lists, or else the unit that a dead run renamed to it."""
     names_in_moved_from = dict.fromkeys(unit.former_names)
     listed = [old for old in names_in_moved_from if old in leaving]
     if listed:
-        # A unit that never started has no resources, so it must not make the rename ambiguous. If none of the listed
-        # units has started, none has resources to lose, and one of them is enough.
+        # A unit that never started has no resources, so it must not make the rename ambiguous. If no listed unit has
+        # started, any of them will do.
         started = [old for old in listed if leaving[old].unit.uid]
         return started or [listed[-1]]
     # A rename that a dead run started is completed even if `movedFrom` has been removed since.
@@ -116,11 +117,10 @@ def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], 
 def _units_sharing_a_name(
     document: DesiredUnit, new: Iterable[RenderedUnit], previous_units: Collection[str], history: NamesInHistory | None
 ) -> list[RenderedUnit]:
-    """Return the new units that share a name with a leaving one, as after a revert or a skipped rename.
+    """Return the `new` units that have, or have had, one of the names of the leaving unit `document`.
 
-    A new unit's names are its own and those in its `movedFrom`. The leaving unit's names come from its record, or else
-    from the source history. `document` is the leaving unit.
-    `previous_units` is the ownership set that the state last recorded.
+    A new unit's former names are those in its `movedFrom`. The leaving unit's former names come from its record, or
+    else from the source history. `previous_units` is the ownership set that the state last recorded.
     """
     candidates = [unit for unit in new if _may_be_renamed_to(document, unit, previous_units)]
     if not candidates or document.unit.uid is None:
@@ -131,10 +131,10 @@ def _units_sharing_a_name(
 
     if found := candidates_with(names_in_record(document)):
         return found
-    # A tombstone's unit was removed, so no rename is searched for. But if `db` is a tombstone only because the deployed
-    # hotfix branched off before `db` was added (it is "spared"), no commit has removed it, and one may rename it.
-    was_removed = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
-    if history is None or was_removed:
+    # If a commit has removed the unit, it was not renamed. A tombstone shows such a removal, unless it has
+    # `spared_since`: that unit is missing only because the deployed hotfix branched off before the unit was added.
+    was_removed_by_commit = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
+    if history is None or was_removed_by_commit:
         return []
     # If the environment skipped the commit that had the `movedFrom`, only the source history reveals the rename.
     return candidates_with(history(document) or ())
@@ -145,8 +145,8 @@ def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, previous_units
         return False
     if unit.name not in previous_units:
         return True
-    # The environment already had both names, which suggests two units. They may still be one if the new unit has any
-    # `movedFrom`, or if the `movedFrom` of the leaving unit lists the new one.
+    # The environment already had both names, which suggests two separate units. Their names are compared anyway if the
+    # new unit was renamed from any name, or if the leaving unit was renamed from the new unit's name.
     return bool(unit.former_names) or unit.name in moved_from(document.spec)
 
 

@@ -1,12 +1,14 @@
 """Build the commands that repeat or continue an environment's last reconcile, promotion or rollback.
 
 Suppose that `prod` was rolled back to commit A with --source. A plain reconcile would undo the rollback, so
-`continuing_command` returns `nyl reconcile -e prod --source A --no-destroy`. It reads these parts of the state:
+`continuing_command` returns `nyl reconcile -e prod --source A --no-destroy`. The functions read these parts of a state:
 
     pause.restored_commit   A, the commit to which the rollback returned
-    pause.current_commit    also A, until --source deploys a hotfix. None if --unit selected only some units.
-    override                set after any --source, such as a hotfix without a rollback. `partial` after --unit.
-    promotions              each promotion path's newest promotion. A promoted environment is rolled back with one.
+    pause.current_commit    The commit that all units run: A or a later hotfix. None after a rollback with --unit.
+    override                The record of any run with --source. It is `partial` if that run also had --unit.
+    promotions              The newest promotion of each PromotionPath, such as `dev-to-prod`
+
+An environment that gets its commit from promotions is rolled back by a new promotion, which has the flag `rollback`.
 """
 
 from collections.abc import Sequence
@@ -34,12 +36,12 @@ def is_rolled_back(snapshot: StateSnapshot) -> bool:
 
 
 def continuing_command(snapshot: StateSnapshot) -> CommandLine:
-    """Return the reconcile that continues the last one, without undoing a rollback or allowing its deletions."""
+    """Return the reconcile that continues the last one. After a rollback, --no-destroy protects the newer resources."""
     reconcile = command("reconcile", snapshot.environment)
     if pause := snapshot.pause:
         if pause.current_commit is not None:
             return reconcile.with_options(source=pause.current_commit, no_destroy=True)
-        # After a rollback with --unit, no commit is current for all units. The state does not record the selection.
+        # The rollback had --unit. The state does not record which units it selected, so the user must fill them in.
         return reconcile.with_options(source=pause.restored_commit, unit="<unit>", no_destroy=True)
     if override := snapshot.override:
         return reconcile.with_options(source=override.source_commit, unit="<unit>" if override.partial else None)
@@ -59,7 +61,7 @@ def rollback_range(restored: str | None, undone: str) -> str:
 
 
 def with_expiring_promotions(steps: Sequence[CommandLine], sequence: int) -> tuple[CommandLine, ...]:
-    """Make the `nyl promote` commands among `steps` fail if another promotion, which may be the fix, comes first.
+    """Make the `nyl promote` commands among `steps` fail if someone else promotes first, as that may be a fix.
 
     Promotions are numbered, and `sequence` is the number of the newest one. Each command expects the next number.
     """
@@ -91,14 +93,14 @@ def _finish_promoted_rollback_command(snapshot: StateSnapshot) -> CommandLine | 
     if deployed is None or snapshot.override is not None:
         return None
     for promotion in snapshot.promotions.values():
-        # A rollback that only cancels promotions which were never deployed has nothing to finish.
+        # `pauses` is true for a rollback, unless it only cancels undeployed promotions and so has nothing to finish.
         restores_earlier_version = promotion.pauses
         if not restores_earlier_version:
             continue
         awaits_reconcile = promotion.sequence > (deployed.applied_promotion_sequence or 0)
         if awaits_reconcile:
-            # The range is `..BAD`, because a promotion of values alone does not give the commit to restore.
+            # BAD is still deployed. The range is `..BAD`, because some paths promote only values, and no commit.
             return rollback.with_options(revision=rollback_range(None, deployed.source_commit))
-        if promotion.source_commit == deployed.source_commit:
+        if promotion.source_commit == deployed.source_commit:  # A reconcile has started to restore A, so use `A..A`.
             return rollback.with_options(revision=rollback_range(deployed.source_commit, deployed.source_commit))
     return None

@@ -1,6 +1,7 @@
 """Repeat a run's source and limits in the commands that continue it, so that they do no other work.
 
-After a run with `--source v1 --unit db`, `with_run_options` adds both to `nyl reconcile -e dev` in the fix for `db`.
+Suppose that a run with `--source v1 --unit db` fails, and the error's *fix*, its advice, is `nyl reconcile -e dev`.
+That command would deploy the newest commit to all units, so `with_run_options` adds `--source v1 --unit db` to it.
 """
 
 import shlex
@@ -28,7 +29,7 @@ class RunOptions(Struct, frozen=True):
     shown: tuple[str, ...] = ()
     """The files of plans that a person has seen. A destruction that none of them shows needs an approval."""
     is_preview: bool = False
-    """Whether the commit is a preview's."""
+    """Whether the run deploys a preview."""
     no_destroy: bool = False
 
 
@@ -52,10 +53,11 @@ def repeating_command(environment: str, options: RunOptions) -> CommandLine:
 
 def _adapt_command(environment: str, options: RunOptions, unit: str | None, line: CommandLine) -> CommandLine:
     """Adapt one command in the fix for `unit`, if it plans or reconciles the same environment."""
-    # `nyl plan --teardown` plans a `nyl teardown`, and already has the options of that command.
+    # `nyl plan --teardown` is skipped too, because it already has the options of the `nyl teardown` that it plans.
     if line.name not in ("plan", "reconcile") or line.environment != environment or line.has("teardown"):
         return line
-    # A reconcile would deploy the preview's recorded commit again. Only `nyl preview up` deploys a newer one.
+    # In a preview, a reconcile deploys the recorded commit again, and only `nyl preview up` deploys a newer commit.
+    # A reconcile with --unit or --reapply is not replaced, because `nyl preview up` lacks those options.
     is_plain_reconcile = line.name == "reconcile" and not line.has("unit") and not line.has("reapply")
     if options.is_preview and is_plain_reconcile:
         return preview_command("up", environment).with_options(approve=line.values("approve"))
@@ -66,17 +68,17 @@ def _adapt_command(environment: str, options: RunOptions, unit: str | None, line
 
 
 def _add_limits(reconcile: CommandLine, options: RunOptions, unit: str | None) -> CommandLine:
-    """Add a run's --unit, or its --leaving, --plan and --shown, to a reconcile in the fix for `unit`."""
-    # `reconcile --unit db` stays as it is, because it is already limited. If --plan or --shown has stopped `db`, adding
-    # that option would only stop it again.
+    """Add a run's --unit, or else its --leaving, --plan and --shown, to a reconcile in the fix for `unit`."""
+    # If the advised command is already limited, it stays as it is. It may be meant to get past the run's --plan or
+    # --shown, and adding that option would stop the unit again.
     if reconcile.has("unit") or reconcile.has("leaving"):
         return reconcile
-    # After a run with `--unit app --unit db`, `reconcile` in the fix for `db` becomes `reconcile --unit db`.
+    # If the run had `--unit app --unit db`, the fix for `db` gets `--unit db`. A fix without a unit gets no option.
     if options.has_units:
         return reconcile.with_options(unit=unit)
-    # After a run with --leaving, `reconcile --allow-teardown` gets --leaving too, so that it deploys nothing else.
-    # A plain `reconcile` does not: it is suggested to create or update a unit, which --leaving would prevent.
-    approves_or_allows_teardown = bool(reconcile.digests)  # Both kinds of advice list the digests that they accept.
+    # If the run had --leaving, a command that approves or allows a teardown gets it too, so that it deploys nothing.
+    # Any other reconcile is advised in order to create or update a unit, which --leaving would prevent.
+    approves_or_allows_teardown = bool(reconcile.digests)  # Only such commands carry the digests of their plans.
     return reconcile.with_options(
         leaving=options.leaving and approves_or_allows_teardown,
         plan=options.plan and shlex.quote(options.plan),

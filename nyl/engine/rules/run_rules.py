@@ -3,9 +3,11 @@
 Suppose that `db` is current, and `nyl verify` has found drift. `permit` makes it ready, so that the run repairs the
 drift. If `db` is a script that is unsafe to repeat, it awaits approval instead.
 
-A current unit also runs again if --reapply names it (`Decision.forced`), or if a person has changed it with `nyl exec`
-(`Decision.repaired`, after the state's `Repair` record). A *drift repair* is a run for drift (`Decision.drifted`).
-See docs/guide/approvals.md and docs/operations/drift.md.
+A unit that has to run may need an approval (`_apply_approval`). A current unit runs again in these cases:
+
+    Decision.forced     --reapply selects the unit.
+    Decision.repaired   A person has changed it with `nyl exec`. The state calls the record of that change a `Repair`.
+    Decision.drifted    It has drifted. The execution is then a *drift repair*, which is unrelated to a `Repair`.
 """
 
 from collections.abc import Mapping
@@ -32,7 +34,7 @@ class RunRules(Struct, frozen=True):
     """The options and environment settings that control which units run."""
 
     run: str | None = None
-    """The current run, whose receipts satisfy --reapply; None for read-only commands."""
+    """The ID of this run, or None for a read-only command."""
     drift_repair: DriftRepair = DriftRepair.CONVERGE
     """The Environment's `driftRepair`. With `converge`, a reconcile repairs drift automatically."""
     only: frozenset[str] | None = None
@@ -50,9 +52,9 @@ class RunRules(Struct, frozen=True):
     retries: bool = False
     """Whether failed and uncertain units run again without `nyl recover`, as in a preview environment."""
     retested: frozenset[str] | None = frozenset()
-    """The units that may repeat their test because a dependency has run since the last result, or None for all."""
+    """The units that this run may execute to repeat a test that predates a dependency's last run. None means all."""
     planned: frozenset[str] | None = None
-    """The units selected with --unit in a plan. Unlike `only`, it does not affect how drifted units are decided."""
+    """The units selected with --unit in `nyl plan`. Unlike `only`, this does not prevent any drift repair."""
 
     @property
     def selected(self) -> frozenset[str] | None:
@@ -60,7 +62,7 @@ class RunRules(Struct, frozen=True):
         return self.planned if self.only is None else self.only
 
     def may_retest(self, unit: str) -> bool:
-        """Return whether `retested` includes a unit."""
+        """Return whether this run may execute a unit to repeat its test."""
         return self.retested is None or unit in self.retested
 
 
@@ -75,9 +77,9 @@ class Candidate(Struct, frozen=True):
     drift: str | None
     """A description of the unit's drift, if any."""
     keyed: bool = False
-    """Whether the receipt has `key`. Unlike `current`, this stays true if a later execution fails or is uncertain."""
+    """Whether the receipt has the present execution key, even if a later execution has failed or is uncertain."""
     fresh: bool = False
-    """Whether this run wrote the receipt, which satisfies --reapply."""
+    """Whether this run wrote the receipt."""
     policy: ApprovalPolicy | None = None
     """The unit's `spec.approval`."""
     replanned: str | None = None
@@ -85,7 +87,7 @@ class Candidate(Struct, frozen=True):
     repair: Repair | None = None
     """The `nyl exec` command that has changed the unit since its last execution, if any."""
     review: ReviewDecision = ReviewDecision()
-    """Whether options such as --plan and --no-destroy `stop` the unit, or `limit` what it may change."""
+    """The effect of options such as --plan and --no-destroy: a `stop`, or a `limit` on what the unit may change."""
     has_plan: bool = False
     """Whether its driver reports change digests."""
 
@@ -100,13 +102,13 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
     decision = candidate.decision
     if candidate.current:
         permitted = _permit_current(candidate, rules)
+        # This is noted even if the unit stays current, because the caller may still execute it to repeat a test.
         rerun_needs_approval = not candidate.safe or candidate.policy is not None or candidate.repair is not None
-        reverts_manual_changes = permitted.drifted or permitted.forced  # The driver is asked to do so.
+        reverts_manual_changes = permitted.drifted or permitted.forced
         return replace(permitted, unsafe=rerun_needs_approval, restores=reverts_manual_changes)
     if decision.status is not DecisionStatus.READY:
         return decision
-    # An uncertain unit's driver may first inspect what the interrupted execution did. That changes nothing, so it
-    # starts without approval. Only note whether the execution that may follow needs one.
+    # If the driver first inspects an uncertain unit, it starts without an approval, because inspecting changes nothing.
     if decision.inspecting:
         needs_approval = candidate.policy is not None or _approval_requirement(candidate, rules, decision) is not None
         return replace(decision, unsafe=needs_approval)
@@ -114,7 +116,7 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
 
 
 def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
-    """Replace `permit` for a unit without an execution key, because its `fingerprint` command was skipped."""
+    """Do the work of `permit` for a unit whose execution key is unknown, as its `fingerprint` command was skipped."""
     if repair is None or decision.status is not DecisionStatus.READY:
         return decision
     # After `nyl exec`, the unit needs an approval with a change digest, whatever its key is.
@@ -124,7 +126,7 @@ def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
 
 def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
     has_drift = candidate.drift is not None
-    # The unit is resolved again after its execution, and --reapply must not then run it a second time.
+    # If this run has already executed the unit, --reapply must not execute it again at the next decision.
     if candidate.unit in rules.reapplied and not candidate.fresh:
         reason = f"forced with --reapply: {rules.reason}" if rules.reason else "forced with --reapply"
         forced = Decision(DecisionStatus.READY, reason, drifted=has_drift, forced=True)
@@ -142,26 +144,26 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     """Check the approval of a unit that has to run, and decide whether its execution also undoes drift."""
     decision = candidate.decision
     has_drift = candidate.drift is not None
-    # If `db` is ready although its receipt has its key, its drift repair has failed. The retry is a drift repair too,
-    # and needs the same approval as the first attempt.
+    # If a drifted unit is ready although its receipt has the present key, its drift repair has failed. The retry is
+    # also a drift repair, and needs the same approval.
     retries_drift_repair = has_drift and candidate.keyed
     if retries_drift_repair:
         decision = replace(decision, drifted=True)
     undoes_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
     if undoes_drift or candidate.unit in rules.reapplied:
-        decision = replace(decision, restores=True)  # Ask the driver to revert manual changes too.
+        decision = replace(decision, restores=True)
     return _apply_approval(candidate, rules, decision)
 
 
 def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
     """Run a current unit that has drifted, or report the drift if this run does not repair it."""
-    is_generic_description = candidate.drift == DRIFT.text
-    details = "" if is_generic_description else f": {candidate.drift}"
+    has_no_details = candidate.drift == DRIFT.text  # Both are "drifted" if the driver did not describe the drift.
+    details = "" if has_no_details else f": {candidate.drift}"
     reason = Sentence(DRIFT, details)
     rerun = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
     needs_approval = rerun.stop is not None
     reapply_options = _options_for_unit(candidate, NeededOptions(approval=needs_approval), reapply=True)
-    # --unit excludes the repair. The receipt stays readable, so that the drift does not block a selected consumer.
+    # If --unit excludes the unit, its drift is only reported. A selected consumer can still read its receipt.
     if rules.only is not None and candidate.unit not in rules.only:
         return drifted_decision(reason, reapply_options)
     if rules.drift_repair is DriftRepair.MANUAL:
@@ -185,7 +187,7 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
         return _stopped(candidate, decision, stop)
     if approvals.approval_covers(subject, approval):
         return replace(decision, approval=approval)
-    # A unit with `spec.approval` gets here unapproved only with `when: destructive`. It stops if its plan destroys.
+    # If an unapproved unit with `spec.approval` gets here, it has `when: destructive`, so its plan must be checked.
     if candidate.policy is not None:
         limit = replace(decision.limit or Permission(), destruction_needs_approval=True)
         return replace(decision, limit=limit)
@@ -193,18 +195,18 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
 
 
 def _approval_requirement(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:
-    # The execution could undo an operator's `nyl exec`. The approval must include the change digest.
+    # If a person has changed the unit with `nyl exec`, it needs an approval, because the execution could undo that.
     if candidate.repair is not None:
         return approvals.approval_stop(Cause.REPAIRED, repair_approval_reason(candidate.repair))
     if candidate.policy is not None and not candidate.policy.destructive_only:
         return MANUAL_APPROVAL
     if candidate.safe:
         return None
-    # Other clones cannot see a --local run, so CI could repeat the execution.
+    # From here on, the unit is unsafe to repeat. If the run is --local, CI cannot see its result and could repeat it.
     if rules.local and not candidate.current:
         return approvals.approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
-    # The unit is unsafe to repeat. If its inputs are unchanged, as with --reapply or drift, running it could repeat a
-    # one-time script. An interrupted drift repair is exempt if it was found safe to retry (`recovering`).
+    # If the inputs are unchanged, as with --reapply or drift, the execution could repeat a one-time script. An
+    # interrupted drift repair needs no approval if nyl has found it safe to retry (`recovering`).
     runs_only_for_drift = decision.drifted and not decision.recovering
     if candidate.current or runs_only_for_drift:
         return approvals.approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
@@ -215,15 +217,15 @@ def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
     """Make a ready unit await approval, and record the options that would let it run."""
     if stop.lifted_by is not None:
         stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
-    # If the unit is not current, its drift repair has already failed, and its consumers must wait. `drifted` is cleared
-    # because consumers may read the receipt of a unit that awaits approval only for drift.
+    # Consumers may read the receipt of a `drifted` unit that awaits approval. If a drifted unit is not current, its
+    # drift repair has failed, so the flag is cleared to make them wait.
     if not candidate.current:
         decision = replace(decision, drifted=False)
     return _awaiting(decision, stop)
 
 
 def _options_for_unit(candidate: Candidate, options: NeededOptions, *, reapply: bool) -> NeededOptions:
-    """Complete the options that a message advises for a stopped unit, with --reapply and the digest to approve."""
+    """Complete the options that would let a stopped unit run, so that a message can print the whole command."""
     has_plan = options.has_plan or candidate.has_plan
     return replace(options, reapply=reapply, has_plan=has_plan, inputs_digest=candidate.key)
 

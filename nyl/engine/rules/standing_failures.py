@@ -1,7 +1,7 @@
 """Decide whether a failed test still applies to a commit, so that it must not be promoted.
 
-If commit B fails a test in staging, `standing_failure` rejects B, and its descendants until one of them passes. Each
-promotion stores the result of `results_to_keep`, so that the next one does not have to read the whole history.
+If commit B fails a test in staging, `standing_failure` rejects B. It also rejects B's descendants, until one of them
+passes. Each promotion stores the list from `results_to_keep`, so that the next one need not read the whole history.
 """
 
 from collections.abc import Callable, Iterable
@@ -25,7 +25,7 @@ class CommitResult(Struct, frozen=True):
     commit: str
     attestation: Attestation
     age: int
-    """How many commits back in the history of the environment's state it was recorded. Negative on a run ref."""
+    """How many commits ago the environment's state recorded the result. Negative if it is still only on a run ref."""
 
     @property
     def failed(self) -> bool:
@@ -52,20 +52,19 @@ def standing_failure(
 ) -> CommitResult | None:
     """Return the `fail` that applies to a commit. `results` are one environment's, for one attestation, newest first.
 
-    Take a history A, B, C, D, where `commit` is C, and B has failed. If C was tested, its newest result decides. If
-    not, C inherits the failure of B, unless a commit between them has passed.
+    Suppose that `commit` is C, and its ancestor B has failed. If C was tested, its newest result decides. Otherwise C
+    inherits the failure of B, unless a commit between them has passed.
 
     `contains(x, y)` is whether commit y is in the history of x. If the environment has settled on C, `settled_age` is
-    the age of that version, and `stored` is the result in its state. Otherwise both are None.
-
-    A result stays in the state until its unit runs again, so `stored` may be a pass that tested another commit than C.
+    the `age` of that version, and `stored` is the test result in that version. Otherwise both are None. A result stays
+    until the test runs again, so `stored` may come from a test of another commit.
     """
     newest_by_commit: dict[str, CommitResult] = {}
     for result in results:
         if result.commit == commit:
             return result if result.failed else None
-        # Suppose that D changes no unit, and passes. Deploying C afterwards runs nothing, so C keeps the pass of D.
-        # That pass clears C although D is not its ancestor, because it tested the same resources.
+        # Suppose that a later commit D passes, and then C is deployed with the same inputs. No test runs, so C keeps
+        # the pass of D. That pass counts for C although D is not its ancestor, because it tested the same resources.
         is_stored_pass = not result.failed and result.attestation == stored
         if is_stored_pass and not contains(commit, result.commit):
             return None
@@ -83,7 +82,7 @@ def standing_failure(
 def _is_cleared_by(stored_pass: CommitResult | None, failure: CommitResult, differ: Differ) -> bool:
     """Return whether a stored pass clears a failure, because it is newer and tested other inputs.
 
-    Suppose that B fails, and a rollback to A passes. Deploying C runs no test, so C keeps the pass of A:
+    Take a history A, B, C. B fails, and a rollback to A passes. If deploying C runs no test, C keeps the pass of A:
 
     * If C reverts B, the test unit has the inputs of A, which differ from those that failed. The pass clears C.
     * If the test unit lacks `dependsOn`, it has the same inputs for A, B and C. C may have the bug, and is not cleared.
@@ -94,15 +93,12 @@ def _is_cleared_by(stored_pass: CommitResult | None, failure: CommitResult, diff
 def _inherits(
     commit: str, settled_age: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
 ) -> bool:
-    """Return whether a commit follows a failed one, and contains no commit that has passed in between.
-
-    It follows the failed commit if it descends from it, or if the two have diverged and it settled after the failure.
-    """
+    """Return whether `commit` comes after a failed commit, and contains no commit that has passed since."""
     failed_before_settling = settled_age is not None and failure.age >= settled_age  # A higher age is earlier.
     if contains(commit, failure.commit):
         later_passes = (each for each in passes if contains(each.commit, failure.commit))
     elif failed_before_settling and not contains(failure.commit, commit):
-        # A rebase or squash removes the failed commit from the history, so only the order of deployment remains.
+        # The two commits have diverged, as after a rebase or squash, so only the order of deployment relates them.
         later_passes = (each for each in passes if each.is_newer_than(failure))
     else:
         return False
@@ -117,7 +113,7 @@ def results_to_keep(commit: str, results: Iterable[CommitResult], contains: Cont
     * The failure of A is dropped, because the newest pass, B, descends from it. The failure of C is kept.
     * The newest pass is kept along with any failure, because it can clear the failure of a commit that was rebased.
 
-    The other passes are dropped. The reduced list may therefore show a failure that was cleared, but it hides none.
+    The other passes are dropped. The reduced list may therefore show a cleared failure, but never hides a failure.
     """
     newest_by_commit: dict[str, CommitResult] = {}
     for result in results:

@@ -3,17 +3,16 @@
 Suppose that a run is killed after it has deployed `db`, and while it executes `app`. Its run ref has a checkpoint for
 `db`, and only a start record for `app`. The next run imports the receipt of `db`, and marks `app` as uncertain.
 
-An *entry* is what one dead run has recorded for one unit. `Takeover.import_result` asks `decide_import` for the `fate`
-of a unit's newest entry, and returns the documents to store:
+An *entry* is what one dead run has recorded for one unit. It is *outdated* if the unit's state changed after that run
+read it. `Takeover.import_result` gets the *fate* of a unit's newest entry from `decide_import`, and acts on it:
 
-    Fate        Meaning                                         Documents
-    UNCERTAIN   The unit was interrupted.                       the entry's desired document, and a new condition
-    DROPPED     The result does not apply, and had no effects.  none, unless the run created the unit
-    LATE        The state has marked the unit uncertain since.  none, but `nyl recover --accept` can adopt the result
-    any other   The run recorded a success, failure or removal. the entry's desired document and checkpoint
-
-An entry is *outdated* if the state has a newer change to the unit than the dead run read. It is then not applied. The
-exception is a --local result that contradicts the remote's. Either may be right, so the unit becomes UNCERTAIN.
+    Entry         Fate        Meaning                                       Documents to store
+    up to date    UNCERTAIN   The unit's effects are unknown.               its desired document, and a condition
+    up to date    DROPPED     The result is obsolete, and had no effects.   none, unless the run created the unit
+    up to date    any other   A success, a failure or a removal.            its desired document and its checkpoint
+    outdated      DROPPED     The state has a newer result.                 none
+    outdated      LATE        The state has marked the unit uncertain.      none; `nyl recover --accept` can adopt it
+    outdated      UNCERTAIN   A --local result contradicts the remote's.    the remote's documents, and a condition
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -56,17 +55,17 @@ class Takeover(Struct, dict=True):
     imported: set[str] = field(default_factory=set)
     """Units whose receipt comes from a dead run."""
     recovered: set[str] = field(default_factory=set)
-    """The units that reports list as `recovered`: a dead run left them uncertain, even if a later one finished them."""
+    """Units that a dead run left uncertain, even if a later dead run finished them. Reports list them."""
     removed: set[str] = field(default_factory=set)
     """Units whose teardown a dead run completed."""
     incomplete: dict[str, str] = {}
     """Unit -> resources that its teardown may have left behind."""
     confirmed: dict[str, str] = {}
-    """Unit -> how its teardown was confirmed to be complete, if it had to wait, as for Argo CD."""
+    """Unit -> the confirmation that its teardown is complete, if the teardown waited for a system such as Argo CD."""
     touched: set[str] = field(default_factory=set)
     """Units whose state the import changes."""
     approvals: dict[str, Data] = {}
-    """The approvals that those units were started with."""
+    """Unit -> the approval with which a dead run started it."""
     warnings: list[Diagnostic] = []
 
     def __post_init__(self) -> None:
@@ -94,14 +93,13 @@ class Takeover(Struct, dict=True):
         entries = self._entries.pop(unit, ())
         if not entries:
             return None
-        # The newest entry alone decides the fate.
         newest, *earlier = entries
         observed = snapshot.observed.get(unit)
         is_outdated = self._is_outdated(newest)
         decision = decide_import(newest, key, observed, is_outdated=is_outdated)
         fate = decision.fate
         self._note_for_report(newest, decision)
-        # If the newest entry has no usable result, an earlier run's late one may still help the operator.
+        # If the newest entry has no usable result, report any earlier result that `nyl recover` could still use.
         if fate in (ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED):
             self._warn_about_late_results(earlier, key, observed)
         is_local_conflict = is_outdated and fate is ImportOutcome.UNCERTAIN
@@ -109,8 +107,8 @@ class Takeover(Struct, dict=True):
             return None
 
         stored = snapshot.desired.get(unit)
+        # The earlier entries may supply the unit's spec. In a --local conflict, all of them may be outdated.
         up_to_date = [each for each in entries if not self._is_outdated(each)]
-        # Earlier entries may supply the spec. Only in a --local conflict can all entries be outdated.
         entry = _entry_to_import(up_to_date or entries, stored, observed)
         documents: ImportedDocuments | None
         if is_local_conflict:
@@ -171,8 +169,8 @@ class Takeover(Struct, dict=True):
     def _documents_for_local_conflict(
         self, entry: DeadRunEntry, decision: ImportDecision, stored: DesiredUnit | None, observed: ObservedUnit | None
     ) -> ImportedDocuments:
-        """Make a unit uncertain because a --local result contradicts the remote's. Prefer the remote's documents."""
-        remote_has_unit = stored is not None and stored.unit.uid
+        """Make a unit uncertain, because either its --local result or the remote's result may be the right one."""
+        remote_has_unit = stored is not None and stored.unit.uid  # A unit gets its uid when it first starts.
         document = stored if remote_has_unit else _with_stored_hold(entry.document, stored)
         unfinished = replace(entry, document=document, checkpoint=None, key=document.execution_key if document else "")
         return ImportedDocuments(document, self._uncertain_checkpoint(unfinished, decision.reason, observed))
@@ -180,7 +178,7 @@ class Takeover(Struct, dict=True):
     def _uncertain_checkpoint(
         self, entry: DeadRunEntry, reason: str, observed: ObservedUnit | None
     ) -> Checkpoint | None:
-        document = entry.document or observed  # Either identifies the unit.
+        document = entry.document or observed  # Only the unit's identity is needed, which both have.
         if document is None or self.at is None:
             return None
         condition = Condition(
@@ -194,10 +192,10 @@ class Takeover(Struct, dict=True):
         )
         # Keep the stored receipt and claims, because the resources that they describe may still exist.
         receipt = observed.receipt if observed else None
-        progress = entry.wait or (observed.teardown if observed else None)  # how far a teardown has come
+        teardown_progress = entry.wait or (observed.teardown if observed else None)
         claims = observed.claims if observed else {}
-        exec_change = repair_of(observed)  # the record of a `nyl exec` since the receipt
-        return Checkpoint(ObservedUnit(document.unit, receipt, condition, progress, exec_change, claims=claims))
+        last_exec = repair_of(observed)  # the record that `nyl exec` has changed the unit since its receipt
+        return Checkpoint(ObservedUnit(document.unit, receipt, condition, teardown_progress, last_exec, claims=claims))
 
 
 def take_over(
@@ -219,16 +217,16 @@ def _unfinished_units(runs: Mapping[str, RunRef]) -> frozenset[str]:
 def _entry_to_import(
     entries: Sequence[DeadRunEntry], stored: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DeadRunEntry:
-    """Return the newest entry, with the unit's previous document if that execution failed before its first effect.
+    """Return the newest entry. If its execution failed before any effect, give it the unit's previous spec.
 
-    Suppose that dead run A deployed the unit, and dead run B failed to start it. B changed nothing, so the result has
-    B's failure and A's spec. If there is no earlier entry, the spec comes from `desired`, the document in the state.
+    Suppose that dead run A deployed v1, and dead run B failed to plan v2. The resources are still those of v1, so the
+    result has B's failure and A's spec. Without an earlier entry, the spec comes from `stored`, the state's document.
     """
     newest, *earlier = entries
     if newest.document is None or newest.failure_before_effects is None or newest.work is Work.TEARDOWN:
         return newest
     document_before, result_before = stored, observed
-    if earlier:  # Those runs may have failed to start too.
+    if earlier:  # The previous run may also have failed before any effect, so the same rule applies to its entry.
         previous = _entry_to_import(earlier, stored, observed)
         document_before = previous.document
         result_before = previous.checkpoint.observed if previous.checkpoint else observed
@@ -239,16 +237,17 @@ def _entry_to_import(
 def _with_attempts_since_stored_receipt(
     document: DesiredUnit, stored: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DesiredUnit:
-    """Return `document` with its `attempts`, the executions since a receipt, counted from the receipt in the state.
+    """Return `document` with `attempts` that refer to the receipt in the state.
 
-    Suppose that the state has the receipt of v1. Dead run A deployed v2, and dead run B was interrupted at v3. B's
-    document counts from v2. The uncertain unit keeps the receipt of v1, so that count would be ignored as void.
+    `attempts` describes the unsuccessful executions since one particular receipt, and is ignored (*void*) with any
+    other. Suppose that the state has the receipt of v1, dead run A deployed v2, and dead run B was interrupted at v3.
+    B's document says "attempted since v2". The unit keeps the receipt of v1, so it must say "attempted since v1".
     """
     return with_attempts(document, stored, observed) if has_void_attempts(document, observed) else document
 
 
 def _with_stored_hold(document: DesiredUnit | None, stored: DesiredUnit | None) -> DesiredUnit | None:
-    """Keep a held unit as frozen as the state has it: a dead run must not change its hold or its deletion."""
+    """If the state has the unit on hold, keep its stored hold and deletion, because a dead run must not change them."""
     if document is None or stored is None or stored.lifecycle is not LifecycleState.HELD:
         return document
     return replace(document, lifecycle=LifecycleState.HELD, hold=stored.hold, deletion=stored.deletion)
