@@ -4,15 +4,15 @@ CI often has a shallow clone. To check that the source commit D descends from th
 
     A <- B <- C <- D    The clone has only D. D is a *boundary commit*: Git hides its parents.
 
-`search_history` fetches B and C by ID, without their files, and records their parents in nyl's own `CommitGraph`. It
-avoids `git fetch --deepen` and `--unshallow`, which would deepen every ref, including nyl's state.
+`search_history` fetches B and C by ID, without their files, and records their parents in nyl's `CommitGraph`. It avoids
+`git fetch --deepen` and `--unshallow`, which would deepen every ref, including nyl's state.
 
-    Function             Fetches    In a shallow clone, it finds
-    is_ancestor          never      the commits in the clone, and those that an earlier search has recorded
-    is_known_ancestor    never      also hidden parents such as C, at the cost of always loading the graph
-    search_history       history    every ancestor. `precedes` and `is_reachable` first locate its tips on the remote.
+    Function             Fetches    Ancestors that it finds in a shallow clone
+    is_ancestor          no         those that Git sees. After a search has recorded commits, it also reads the graph.
+    is_known_ancestor    no         also hidden parents such as C. It is slower, because it always reads the graph.
+    search_history       yes        all ancestors. `precedes` and `is_reachable` are wrappers around it.
 
-If Git itself must read the commits in between, call `fetch_between` or `fetch_nearby`, which fetch their files too.
+If Git itself must read B and C, call `fetch_between` or `fetch_nearby`, which fetch commits with their files.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -61,11 +61,11 @@ def search_history(
 ) -> bool | None:
     """Check whether `commit` is reachable from `tips`, or return None if their history is unavailable.
 
-    A history's *frontier* has its commits with a parent that is still unknown. A shallow clone fetches in rounds behind
-    the frontiers of both the tips and `commit`, so that the search can stop at a fork:
+    The *frontier* of a history is where its known part ends: the commits that have an unknown parent. A shallow clone
+    fetches in rounds. Each round extends the history of the tips and that of `commit`, so that a fork ends the search:
 
-        A <- B <- C <- D    The tip is D, and `commit` is X. Once both histories have B, the answer is False,
-             B <- X         because the ancestors of B cannot descend from X.
+        A <- B <- C <- D    The tip is D, and `commit` is X. Once both histories contain B, the answer is False,
+             B <- X         because no ancestor of B can descend from X.
 
     `refs` are fetched if the remote rejects commit IDs. Raises NYL-REMOTE-UNAVAILABLE.
     """
@@ -85,29 +85,29 @@ def search_history(
             return True
         commit_history = graph.ancestors([commit])
 
-        # 2. Find both frontiers, as maps from commits to timestamps. A tip or `commit` that is not in the graph yet
-        # must be fetched too, so it joins its frontier with the timestamp 0.
+        # 2. Find both frontiers, as maps from commits to timestamps. If the graph lacks a tip or `commit` itself, add
+        # that commit to its frontier with the timestamp 0, so that it is fetched too.
         unknown_tips = {tip: 0 for tip in tips if tip not in graph and tip not in commit_history}
         tip_frontier = graph.frontier(tip_history, excluded=commit_history) | unknown_tips
         if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
             return False
-        if tip_frontier == requested_frontier:  # The previous round requested their parents, and got none.
+        if tip_frontier == requested_frontier:  # The last round requested this frontier, and no parent arrived.
             return None
         commit_frontier = graph.frontier(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
 
-        # 3. Fetch behind the frontiers.
-        fetched = _fetch_round(remote, tip_frontier, commit_frontier, next(depths), refs)
-        remote_lacks_commit = fetched.found_only_tip_frontier and commit not in graph
-        if remote_lacks_commit:  # The remote has the tips' history, so `commit` is not part of it.
+        # 3. Fetch the next ancestors of both frontiers.
+        outcome = _fetch_round(remote, tip_frontier, commit_frontier, next(depths), refs)
+        remote_lacks_commit = outcome.found_only_tip_frontier and commit not in graph
+        if remote_lacks_commit:  # The remote has all ancestors of the tips, so `commit` cannot be one of them.
             return False
-        # A round may skip some of the frontier's commits. Only if it requested all of them must the frontier move.
-        requested_frontier = tip_frontier if fetched.requested >= tip_frontier.keys() else None
+        # If the round skipped some of the tips' frontier, an unchanged frontier does not mean that the search is stuck.
+        requested_frontier = tip_frontier if outcome.requested >= tip_frontier.keys() else None
 
 
 class _Round(Struct, frozen=True):
     requested: set[str]
     found_only_tip_frontier: bool
-    """Whether the remote lacked a requested commit, but then sent the tips' frontier."""
+    """Whether the request for both frontiers failed on a missing commit, and the retry for the tips succeeded."""
 
 
 def _fetch_round(
@@ -127,7 +127,7 @@ def _fetch_round(
 def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:
     """Check whether `commit` is an ancestor of `other`, or return None if `other` or its history cannot be found.
 
-    A shallow clone fetches the files of neither. Raises NYL-REMOTE-UNAVAILABLE.
+    A full clone first fetches `other`. A shallow clone fetches only history. Raises NYL-REMOTE-UNAVAILABLE.
     """
     if not repository.is_shallow and not deepening.fetch_commit(repository, remote, other):
         return None
@@ -139,7 +139,7 @@ def is_reachable(
 ) -> Reachability:
     """Check whether `commit` is reachable from the remote's `refs`. Raises NYL-REMOTE-UNAVAILABLE.
 
-    Pass freshly read `tips` to skip fetching `refs`. If their history is unavailable, `commit` counts as unreachable.
+    If you have just read the refs, pass their commits as `tips` to skip a fetch. Unavailable history gives False.
     """
     patterns = tuple(refs)
     searched = dict(tips) if tips is not None else remote.fetch(*patterns)
@@ -147,12 +147,12 @@ def is_reachable(
 
 
 def was_on_branch(repository: Repository, commit: str, branch: str) -> bool:
-    """Check whether a local branch once contained the commit, by its reflog, as `git push --force-if-includes` does."""
+    """Check whether a local branch once contained the commit, according to the branch's reflog."""
     return is_ancestor(repository, commit, reflog_commits(repository, branch))
 
 
 def fetch_between(remote: RefStore, commit: str, tip: str, refs: Sequence[str] = BRANCHES_AND_TAGS) -> None:
-    """Deepen a shallow clone, with files, until it connects local `tip` to `commit` or to their common ancestors.
+    """Deepen a shallow clone, with files, until the history of `tip` reaches `commit` or their common ancestors.
 
     `refs` are fetched if the remote rejects commit IDs. Raises NYL-REMOTE-UNAVAILABLE.
     """
@@ -174,8 +174,8 @@ def fetch_between(remote: RefStore, commit: str, tip: str, refs: Sequence[str] =
 def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
     """Try to fetch a commit that a shallow clone lacks, with its files and the history that connects it to `local`.
 
-    This prepares a later ancestry check against the `local` commits. If `commit` is one of their last few ancestors,
-    one round trip fetches everything. Raises NYL-REMOTE-UNAVAILABLE.
+    `local` are commits in the clone. Call this before checking whether `commit` is their ancestor. If it is only a few
+    commits older, one round trip fetches everything. Raises NYL-REMOTE-UNAVAILABLE.
     """
     repository = remote.repository
     if not (local and repository.is_shallow) or repository.resolve(commit) is not None:
@@ -188,11 +188,11 @@ def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
 
 
 def _commits_to_request(tip_frontier: Mapping[str, int], commit_frontier: Mapping[str, int], depth: int) -> set[str]:
-    """Choose the commits behind which a round fetches, given the timestamps of both frontiers.
+    """Choose the frontier commits whose ancestors a round fetches. Both frontiers map commits to timestamps.
 
-    If one frontier has gone back to March and the other only to June, the round takes only the commits from June or
-    later, so that the second side catches up. The first round and the rounds of full depth take all commits, so a wrong
-    timestamp never changes a result.
+    If one frontier has gone back to March and the other only to June, choose only the commits from June or later, so
+    that the second frontier catches up. The first round and the rounds of full depth choose all commits, so a wrong
+    timestamp can delay the result but cannot change it.
     """
     since = 0
     is_first_or_full_round = depth <= ROUND_DEPTHS[0] or depth >= FULL_DEPTH
@@ -208,8 +208,8 @@ def _is_local_ancestor(repository: Repository, commit: str, tips: Iterable[str])
     if commit in distinct_tips:
         return True
     oid = repository.resolve(commit) if distinct_tips else None
-    # List the tips' history down to the commit's parents (`^@`). The reverse query, `git rev-list COMMIT --not TIPS`,
-    # would stop early if commit times are out of order.
+    # List the tips' history, excluding the commit's parents (`^@`), and look for the commit. The simpler query,
+    # `git rev-list COMMIT --not TIPS`, would stop early if commit times are out of order.
     return oid is not None and oid in deepening.rev_list(repository, distinct_tips, [f"{oid}^@"])
 
 
@@ -217,7 +217,7 @@ def _peel_tags(repository: Repository, tips: Collection[str]) -> list[str]:
     """Replace each annotated tag among `tips` with its commit. IDs that the clone lacks are returned unchanged."""
     commits = deepening.rev_list(repository, tips, (), "--no-walk") if tips else []
     tags_or_missing = set(tips).difference(commits)
-    # `--objects` also lists the tag objects themselves. The tips that it omits are not in the clone, and are kept.
+    # With `--objects`, Git also lists tag objects. So a remaining ID that Git does not list is missing from the clone.
     options = ("--no-walk", "--objects", "--no-object-names", "--filter=tree:0")
     local_objects = deepening.rev_list(repository, tags_or_missing, (), *options) if tags_or_missing else []
     return [*commits, *tags_or_missing.difference(local_objects)]

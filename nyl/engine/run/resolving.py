@@ -1,11 +1,11 @@
 """Resolve an environment: compare each unit with the recorded state, and decide whether it runs or leaves.
 
 Suppose that a commit edits `db`, whose output `app` reads, and removes `cache`. `resolve_environment` finds that `db`
-is ready, `app` is blocked and `cache` is leaving. The `Resolver` that it returns has the decisions on `db` and
-`app`. The caller's `lifecycle`, which runs teardowns, learns about `cache`. Both write to the ledger.
+is ready, `app` is blocked and `cache` is leaving. Three objects are involved:
 
-Some execution keys include a *fingerprint*: the result of a unit's `fingerprint` command, or of rendering its
-manifests. `slots` are the checkouts in which such commands run.
+* `prepared` is the environment as the source commit declares it.
+* The returned `Resolver` has the decisions on the declared units `db` and `app`.
+* `lifecycle`, which the caller passes in, later decides on the leaving unit `cache` and runs its teardown.
 """
 
 from collections.abc import Mapping
@@ -55,12 +55,12 @@ def resolve_environment(
     own: OwnInputs | None = None,
     rotations: "Rotations | None" = None,
 ) -> Resolver:
-    """Resolve every declared unit, and prepare `lifecycle` to decide on the leaving ones. This changes `lifecycle`.
+    """Decide on every declared unit, and configure `lifecycle` in place for the leaving units.
 
-    `preceding` has the outcomes of the environments that the command ran or planned earlier. A failure there blocks the
-    consumers here. `own` evaluates each unit's own inputs, such as its files, as opposed to its producers' outputs.
-    `rotations` finds changed secrets. Without `slots`, fingerprint commands are skipped, and rendered manifests come
-    only from the cache.
+    `slots` are checkouts in which nyl computes *fingerprints*: the parts of execution keys that come from a command or
+    from rendering manifests. If `slots` is None, those commands are skipped, and manifests come only from the cache.
+    `preceding` has the outcomes of the command's earlier environments, whose failures block consumers in this one.
+    `own` evaluates the inputs that do not come from producers, such as files. `rotations` finds changed secrets.
     """
     workspace = invocation.workspace
     states = invocation.states
@@ -70,28 +70,27 @@ def resolve_environment(
     rename_history = RenameHistory(workspace, prepared.name, prepared.source)
     store = states.store(prepared.environment)
     ledger = load_ledger(store, snapshot, units, workspace.clock.now(), rename_history)
-    # `forks` tells whether the source commit is older than a deployed one (a rollback), or has diverged (a hotfix).
-    forks = Forks(workspace, prepared, store, ledger)
+    # `Forks` finds out whether the source commit is older than a deployed one (a rollback), or has diverged (a hotfix).
+    ancestry = Forks(workspace, prepared, store, ledger)
     foreign_producers = ForeignProducers(states, workspace.worktree.declared, preceding or {}, prepared.source)
     # A rollback or hotfix may still declare a unit that nyl has since forgotten, or moved to another environment.
-    # Recall its record, so that it does not run as a new unit.
-    former_units = recall_former_units(prepared, ledger, store, forks, foreign_producers, rules.reapplied)
+    # Look up such a unit in the state's history, so that it does not run as a new unit.
+    former_units = recall_former_units(prepared, ledger, store, ancestry, foreign_producers, rules.reapplied)
 
     # 2. Check the leaving units, and mark them for deletion in the ledger.
-    _check_and_mark_leaving(workspace, prepared, lifecycle, ledger, forks, rename_history)
+    _check_and_mark_leaving(workspace, prepared, lifecycle, ledger, ancestry, rename_history)
 
-    # 3. Resolve the declared units. Creating the resolver does that.
+    # 3. Decide on the declared units. The constructor of `Resolver` makes the decisions.
     own = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
         own.inputs.evaluate_ahead(units.values(), invocation.slot_count)  # Run the fingerprints concurrently.
-    # These facts can keep a declared unit from running, as when a newer commit has already deployed it.
-    source = SourceFacts(
+    source_facts = SourceFacts(
         commit=prepared.source.commit,
-        is_older=forks.is_older,
-        is_diverged=forks.is_diverged,
+        is_older=ancestry.is_older,
+        is_diverged=ancestry.is_diverged,
         exclusions=_excluded_units(prepared),
         former_units=former_units,
-        # Returns whether this commit changes the desired document of a unit that does not need to run.
+        # Returns whether a run would rewrite a current unit's record in the state, although the unit does not run.
         would_store_document=partial(would_store_document, prepared, ledger),
     )
     resolver = Resolver(
@@ -104,24 +103,24 @@ def resolve_environment(
         ledger=ledger,
         # In a preview, failed and uncertain units run again without `nyl recover`.
         rules=replace(rules, retries=prepared.environment.is_preview),
-        source=source,
+        source=source_facts,
         rotated=rotations.redeployed_keys if rotations else None,  # returns the changed secrets that make a unit run
     )
 
-    # 4. Make the teardown of `cache` wait if it is a producer of a declared unit, or if such a unit's files name it.
+    # 4. Let `lifecycle` find the declared units that still depend on `cache`, or whose files still refer to it.
     find_producers = partial(_declared_producers, prepared, resolver, is_dry_run=lifecycle.is_dry_run)
     find_readers = partial(declared_readers, workspace, prepared)
     lifecycle.use_declarations(find_producers, find_readers)
-    # It also waits if Terragrunt excludes it.
-    commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
-    lifecycle.obey_exclusions(workspace, prepared.environment, commits)
+    # The teardown of `cache` must also wait if its Terragrunt configuration excludes it from `destroy`.
+    find_commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
+    lifecycle.obey_exclusions(workspace, prepared.environment, find_commits)
     return resolver
 
 
 def read_rotations(
     invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
 ) -> "Rotations | None":
-    """Compare the SOPS file with the state. Return None for the other providers, whose rotations are invisible."""
+    """Compare the SOPS file with the state. Return None for other secret providers, whose changes nyl cannot see."""
     if not invocation.workspace.config.secrets.uses_sops:
         return None
     from nyl.engine.execution.rotations import Rotations
@@ -134,21 +133,20 @@ def _check_and_mark_leaving(
     prepared: PreparedEnvironment,
     lifecycle: LifecycleWork,
     ledger: Ledger,
-    forks: Forks,
+    ancestry: Forks,
     rename_history: RenameHistory,
 ) -> None:
-    # `cache` may be missing by accident, or its last declaration may have Retain. `check_removals` finds that in the
-    # history, and updates the deletion policy in the ledger. It is skipped in a run with --unit, which deletes nothing,
-    # and in a preview, whose branch is routinely rewritten.
+    # `check_removals` searches Git's history for a reason to keep the resources of `cache`, such as a last declaration
+    # with Retain, and updates the ledger. A run with --unit skips the search, because it deletes nothing. A preview
+    # skips it too, because a preview's branch is routinely rewritten.
     if lifecycle.deletes and not prepared.environment.is_preview:
-        lifecycle.set_removal_warnings(check_removals(prepared, ledger, workspace, forks))
-    # Tearing down a renamed or copied unit would destroy the resources of the new unit, its "twin".
+        lifecycle.set_removal_warnings(check_removals(prepared, ledger, workspace, ancestry))
+    # If `cache` was renamed or copied, record the new unit as its "twin", whose resources a teardown would destroy.
     record_twins(workspace, prepared, ledger, rename_history)
     lifecycle.mark_leaving(ledger)
 
 
 def _commits_with_teardown_exclusions(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
-    """Return the commits whose Terragrunt exclusions stop a teardown."""
     # A rollback's commit lacks the newer units that it removes, so read their exclusions from the checked-out commit.
     if ledger.rolled_back and workspace.head is not None:
         return [prepared.source.commit, workspace.head]
@@ -156,28 +154,28 @@ def _commits_with_teardown_exclusions(workspace: Workspace, prepared: PreparedEn
 
 
 def _excluded_units(prepared: PreparedEnvironment) -> dict[str, str]:
-    """Return the units that the source excludes from runs, as Terragrunt can, each with the responsible setting."""
+    """Map each unit that the source excludes from runs to the setting that does so, such as Terragrunt's `exclude`."""
     settings: dict[str, str] = {}
     for name, inputs in prepared.inputs.items():
         if inputs.exclusion is None or not inputs.exclusion.is_certain:
             continue
         settings[name] = inputs.exclusion.setting
         if inputs.exclusion.includes_dependencies:
-            # The exclusion extends to the dependencies that the unit declares in this environment.
+            # Also exclude the producers that the unit cannot run without, unless they are in another environment.
             for producer in prepared.units[name].required - prepared.units[name].foreign:
                 settings.setdefault(producer.unit, inputs.exclusion.setting)
     return settings
 
 
 def _declared_producers(prepared: PreparedEnvironment, resolver: Resolver, *, is_dry_run: bool) -> ProducersByUnit:
-    """Return the declared producers of each unit that is deployed as declared, to replace its recorded producers.
+    """Map each unit that is deployed as declared to its declared producers, which override those in the state.
 
-    For example, once `app` has run without its reference to `cache`, it no longer stops the teardown of `cache`. A dry
-    run assumes that the pending executions succeed.
+    For example, once `app` has run without its former reference to `cache`, the teardown of `cache` need not wait for
+    `app`. A dry run assumes that the pending executions succeed.
     """
     producers = {}
     for name, resolution in resolver.resolutions.items():
-        # The run will not deploy this unit, so the unit may still use its recorded producers.
+        # If the run will not deploy the unit, leave it out, because it may still use the producers in the state.
         if resolution.is_skipped or resolution.status in _WAITS_FOR_OPERATOR:
             continue
         has_current_receipt = resolution.decision.readable

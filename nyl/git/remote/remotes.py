@@ -11,9 +11,9 @@ parents Git treats as absent.
     fetch             patterns    all new commits                   retries, then raises
     fetch_depth       patterns    at least the last few commits     retries, then raises
     fetch_tips        patterns    only the last commit              retries, then raises
-    fetch_commits     IDs         the commits, to a given depth     returns False
-    request_commits   IDs         the same                          retries; reports a missing commit or a rejection
-    request_graph     IDs         only the commits' ancestry        the same
+    fetch_commits     IDs         the commits, to a given depth     returns False without a retry
+    request_commits   IDs         the commits, to a given depth     returns MISSING or REJECTED, or retries and raises
+    request_graph     IDs         only the commits' ancestry        returns MISSING or REJECTED, or retries and raises
 """
 
 import hashlib
@@ -60,7 +60,7 @@ FETCH_OPTIONS = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-
 _DEPTH_ERRORS = ("does not support shallow", "no matching remote head")
 """Git's errors after which a fetch is repeated without `--depth`."""
 _ALIAS = "nyl-remote"
-"""The remote that nyl passes to Git in place of a configured one such as `origin`. It has no remote-tracking refs."""
+"""The remote name that Git receives instead of `origin`, so that it updates no remote-tracking refs."""
 _CONNECTION_SETTINGS = frozenset({"url", "pushurl", "proxy", "proxyauthmethod", "receivepack", "uploadpack", "vcs"})
 _DATE_HEADER = re.compile(r"<= Recv header: date: (.+)", re.IGNORECASE)
 _PEELED = "^{}"
@@ -68,10 +68,10 @@ _PEELED = "^{}"
 
 
 class Remote:
-    """A remote, by configured name or URL. Commands have three attempts, and time out if they stall.
+    """A remote, by configured name or URL. Most commands get three attempts, and each attempt times out if it stalls.
 
-    Failures raise NYL-REMOTE-UNAVAILABLE, unless a method returns them. `push` returns an unknown status if it gets no
-    response, because the remote may have accepted the push.
+    A failure raises NYL-REMOTE-UNAVAILABLE, unless the method documents a result for it. If `push` gets no response, it
+    returns the status UNKNOWN, because the remote may have accepted the push.
     """
 
     def __init__(self, repository: Repository, url_or_name: str, timeout: float = DEFAULT_TIMEOUT) -> None:
@@ -113,6 +113,7 @@ class Remote:
         receiver = _receive_pack_command(self._repository, self._url)
         command += [f"--receive-pack={receiver}"] if receiver else []
         command += ["--", self._address, *(f"{update.new or ''}:{update.ref}" for update in updates)]
+        # `go_on` is passed twice. Once it returns False, the running attempt gets a time limit, and the retries end.
         push = replace(self._network_command(command, "push to"), go_on=go_on)
         last_try = run_network_command(self._repository, push, lambda result: has_push_status(result) or not go_on())
         if not has_push_status(last_try.result):
@@ -120,7 +121,7 @@ class Remote:
             return PushResult(unknown, text=last_try.result.stderr, answered=False, tries=last_try.tries)
         pushed = parse_push_status(updates, last_try.result, last_try.tries)
         if RefStatus.REFUSED in pushed.statuses.values():
-            # If the reason is a missing signature, later commits are signed.
+            # If the remote rejected the push for a missing signature, this makes nyl sign its later commits.
             self._repository.signing.record_rejection(pushed.output)
         return pushed
 
@@ -158,14 +159,14 @@ class Remote:
             return matching(self._fetch_into(namespace, patterns, options), patterns)
 
     def _fetch_tips(self, tip_patterns: Sequence[str], complete_patterns: Sequence[str], depth: int) -> dict[str, str]:
-        """Like `fetch_tips`, but fetch `depth` commits per tip. The subclass in `ref_search.py` chooses the depth."""
         patterns = (*tip_patterns, *complete_patterns)
         with self._lock_namespace(patterns) as namespace:
+            # If another Git process has locked the boundary, omit the depth, because Git could not move the boundary.
             can_limit_depth = tip_patterns and not is_boundary_locked(self._repository)
             options = self._depth_options(depth) if can_limit_depth else ()
             old_boundary = boundary(self._repository)
             refs = self._fetch_into(namespace, patterns, options)
-            # Git applies the depth to `complete_patterns` too. A ref whose commit joined the boundary lacks history.
+            # Git applies the depth to `complete_patterns` too. If such a ref is now on the boundary, it lacks history.
             added_to_boundary = boundary(self._repository) - old_boundary
             truncated = added_to_boundary.intersection(matching(refs, complete_patterns).values())
             if truncated:
@@ -177,8 +178,8 @@ class Remote:
         return matching(refs, patterns)
 
     def _fetch_into(self, namespace: str, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
-        # Git fails if a ref that is requested by name does not exist. With `refs/heads/main*`, it prunes the local copy
-        # instead. Callers filter out additional matches, such as `main-old`.
+        # If `refs/heads/main` does not exist, a request for that name fails, whereas a request for `refs/heads/main*`
+        # prunes the private copy. So request globs. The callers filter out additional matches, such as `main-old`.
         globs = dict.fromkeys(pattern if "*" in pattern else f"{pattern}*" for pattern in patterns)
         refspecs = [f"+{glob}:{namespace}/{glob}" for glob in globs]
         with preserving_history(self._repository):
@@ -192,7 +193,6 @@ class Remote:
         return {ref.removeprefix(f"{namespace}/"): oid for ref, oid in self._read_refs(namespace).items()}
 
     def _fetch_refspecs(self, refspecs: Sequence[str], options: Sequence[str]) -> None:
-        """Run the fetch. A subclass overrides this method and `_read_refs` to use GitPython."""
         self._run_fetch("fetch", *FETCH_OPTIONS, "--prune", *options, "--", self._address, *refspecs)
 
     def _read_refs(self, namespace: str) -> dict[str, str]:
@@ -203,7 +203,7 @@ class Remote:
         without_depth = tuple(word for word in command if not word.startswith("--depth="))
 
         def failed_on_depth(result: GitResult) -> bool:
-            return without_depth != command and _rejects_depth(result)
+            return without_depth != command and _may_be_depth_error(result)
 
         def is_final(result: GitResult) -> bool:
             return succeeded(result) or failed_on_depth(result)
@@ -218,8 +218,8 @@ class Remote:
     def _lock_namespace(self, patterns: Sequence[str]) -> Iterator[str]:
         """Lock the patterns' private namespace, so that no concurrent fetch replaces its refs before they are read.
 
-        Fetches by ID have no patterns, and so share one namespace. All fetches into a shallow repository take turns,
-        because Git fails if the boundary is locked or changes.
+        Fetches by ID have no patterns, so they share one namespace. In a shallow clone, a second lock makes all of
+        nyl's fetches take turns, because Git fails if another fetch locks or changes the boundary.
         """
         lock = self._repository.common_dir / "nyl" / "fetch-shallow.lock"
         boundary_lock = file_lock(lock) if self.may_be_shallow else nullcontext()
@@ -240,7 +240,7 @@ class Remote:
         return self.fetch_commits([oid])
 
     def fetch_commits(self, oids: Collection[str], depth: int | None = None) -> bool:
-        """Fetch commits by ID in one attempt and return whether that succeeded. See `fetch_depth` for `depth`."""
+        """Fetch commits by ID in one attempt, and return whether that succeeded. Only a shallow clone uses `depth`."""
         if not oids:
             return True
         with self._lock_namespace(()) as namespace, preserving_history(self._repository):
@@ -256,7 +256,7 @@ class Remote:
             return outcome
 
     def request_graph(self, oids: Collection[str], depth: int) -> CommitFetch:
-        """Like `request_commits`, but only record the commits' ancestry in the clone's `CommitGraph`.
+        """Like `request_commits`, but only record the commits' ancestry, in `.git/nyl/commits`.
 
         The commits are fetched into a temporary repository, without their files if the server allows that.
         """
@@ -286,7 +286,7 @@ class Remote:
         return replace(self._network_command(command, "fetch from"), stdin="\n".join(refspecs).encode())
 
     def _request(self, repository: Repository, fetch: NetworkCommand) -> tuple[CommitFetch, GitResult]:
-        """Run a fetch by ID, and retry until Git's output shows an outcome, which a failed connection does not."""
+        """Run a fetch by ID. Retry if Git's output shows none of the `CommitFetch` results, as after a timeout."""
         result = run_network_command(repository, fetch, lambda attempt: commit_fetch(attempt) is not None).result
         outcome = commit_fetch(result)
         if outcome is None:
@@ -341,8 +341,8 @@ class Remote:
 def _receive_pack_command(repository: Repository, url: str) -> str | None:
     """Return a receive-pack command that skips the user's global hooks, or None if the default is safe.
 
-    A push to a local path starts `git receive-pack` on this machine. That process reads the user's global
-    core.hooksPath, but not the override with which nyl disables hooks. The receiving repository's own hooks still run.
+    A push to a local path starts `git receive-pack` on this machine. That process inherits the user's global
+    core.hooksPath, but not nyl's setting that disables hooks. The returned command uses the receiver's own hooks.
     """
     if not is_local(url) or not _has_user_hooks(repository):
         return None
@@ -366,8 +366,8 @@ def _remove_stale_locks(repository: Repository, namespace: str) -> bool:
 def _alias_settings(repository: Repository, name: str) -> tuple[tuple[str, str], ...]:
     """Return the settings that define `_ALIAS` with the URLs and other connection settings of the remote `name`.
 
-    Unlike that remote, the alias has no tracking branches, pruning or filters. Git receives these settings in the
-    environment, which keeps the URL off the command line.
+    The alias gets none of that remote's tracking branches, pruning or filters. Git receives the settings through
+    environment variables, which keeps the URL off the command line.
     """
     prefix = f"remote.{name}."
     settings: dict[str, str] = {}
@@ -375,15 +375,15 @@ def _alias_settings(repository: Repository, name: str) -> tuple[tuple[str, str],
         variable = setting.name.removeprefix(prefix)
         if not setting.name.startswith(prefix) or variable not in _CONNECTION_SETTINGS:
             continue
-        # Use only the first URL, because state has a single location.
+        # Use only the first URL, because nyl's state has a single location.
         is_further_url = variable.endswith("url") and variable in settings
         if not is_further_url:
             settings[variable] = setting.value
     return tuple((f"remote.{_ALIAS}.{variable}", value) for variable, value in settings.items())
 
 
-def _rejects_depth(result: GitResult) -> bool:
-    """Check whether a fetch may have failed because of `--depth`, which makes Git exit with 1 if no ref matches."""
+def _may_be_depth_error(result: GitResult) -> bool:
+    # If no ref matches, a fetch with `--depth` exits with 1, whereas a fetch without it succeeds.
     return result.code == 1 or any(text in result.stderr for text in _DEPTH_ERRORS)
 
 

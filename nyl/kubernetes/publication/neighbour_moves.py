@@ -1,11 +1,12 @@
 """Recognize objects that move between two DeploymentTargets of one cluster, which are *neighbours*.
 
 Suppose that a commit moves the Deployment `shop/web` from `prod` to `staging`. The two publish their manifests, or
-*trees*, at different times, so Argo CD may delete the Deployment from `prod` after `staging` has taken it over.
+*trees*, at different times, so Argo CD may delete the Deployment from `prod` after `staging` has taken it over. When
+`prod` publishes, `departure_warnings` reports that risk. When `staging` publishes, `will_republish_object` predicts
+whether `prod` will keep the Deployment, which would be a conflict instead of a move.
 
-When `prod` publishes, `departure_warnings` reports that risk. When `staging` does, `will_republish_object` tells a move
-from a conflict. `neighbour.files` is the published tree. `neighbour.declared` is rendered from today's source, but
-lacks the objects of an *unrendered* Release, which is broken or needs unit outputs.
+`neighbour.files` is the neighbour's published tree, and `neighbour.declared` is rendered from the current source. If a
+Release is broken or needs unit outputs, it is *unrendered*: its objects are unknown, and nyl has to guess.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -29,8 +30,7 @@ def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neig
             if not key.is_namespace and (owner := owner_in_neighbour(neighbour, key, application)):
                 new_owners[key] = neighbour.describe(owner)
         warnings = warn_about_moves(old, new_owners, new.applications, staying_namespaces)
-        # If nyl only assumes that the cluster is the same, each warning says so.
-        yield from with_assumption(warnings, neighbour.cluster_assumption)
+        yield from with_assumption(warnings, neighbour.cluster_assumption)  # adds a note if the clusters may differ
 
 
 def will_republish_application(neighbour: Neighbour, application: TreeApplication) -> bool:
@@ -39,8 +39,8 @@ def will_republish_application(neighbour: Neighbour, application: TreeApplicatio
         return True
     if neighbour.declared.is_readable:
         return str(application) in neighbour.declared.application_names
-    # Assume that it stays, unless the user has prepared a move with `applicationDeletionPolicy: Orphan`. The catalog,
-    # the parent of all Applications, has that policy by default, so there it is no sign of a move.
+    # The declarations are unreadable, so guess. Users prepare a move with `applicationDeletionPolicy: Orphan`, so any
+    # other Application stays. The catalog, which is the parent of all Applications, stays too: Orphan is its default.
     is_orphan = not application.cascades
     return application.is_catalog or not is_orphan
 
@@ -51,34 +51,34 @@ def will_republish_object(neighbour: Neighbour, key: ObjectKey) -> bool:
         return True
     published = neighbour.files.objects[key]
     application = published.application
-    if neighbour.declared.is_readable and _unrendered_application(neighbour, application) is None:
+    if neighbour.declared.is_readable and _unrendered_application_name(neighbour, application) is None:
         return False  # No unrendered Release can contain the object, so it was removed from the source.
-    # Before users move an object, they protect it from deletion, such as with `Prune=false`. So assume that it stays
-    # if Argo CD would delete it on its removal from the tree.
+    # The source may still have the object, so guess. Before users move an object, they protect it from deletion, such
+    # as with `Prune=false`. An object that Argo CD would delete is unprotected, so it is not moving and will stay.
     remaining_application = application if will_republish_application(neighbour, application) else None
     manifest = neighbour.files.manifests([published.path]).get(published.path)
     return manifest is not None and is_deleted_on_removal(manifest, application, remaining_application)
 
 
 def owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeApplication) -> str | None:
-    """Return the name of the neighbour's Application that has, or will have, an object of our `application`."""
+    """Return the name of the neighbour's Application that has or will have `key`. In our tree, `application` has it."""
     if key in neighbour.files.objects:
         return str(neighbour.files.objects[key].application)
     declared = neighbour.declared
     if key in declared.objects:
         return declared.applications.get(declared.objects[key].release.address)
-    # If an unrendered Release matches `application`, assume that the object is moving there. If the neighbour has
-    # already published that Release, assume no move, because its published files lack the object.
-    likely_owner = _unrendered_application(neighbour, application)
+    # The object may be moving to an unrendered Release with the same name as ours. Assume so only if that Release is
+    # new, which means that the neighbour has not published its Application yet.
+    likely_owner = _unrendered_application_name(neighbour, application)
     is_published = any(str(published) == likely_owner for published in neighbour.files.children)
     return None if is_published else likely_owner
 
 
-def _unrendered_application(neighbour: Neighbour, application: TreeApplication) -> str | None:
-    """Return the Application's name for an unrendered Release with the name and namespace of `application`."""
-    _group_directory, _, release_name = application.directory.rpartition("/")
+def _unrendered_application_name(neighbour: Neighbour, similar: TreeApplication) -> str | None:
+    """Find an unrendered Release with the Release name and namespace of `similar`. Return its Application's name."""
+    _group_directory, _, release_name = similar.directory.rpartition("/")
     for release in neighbour.declared.unrendered:
-        if release.document.name == release_name and release.destination == application.destination_namespace:
+        if release.document.name == release_name and release.destination == similar.destination_namespace:
             return neighbour.declared.applications.get(release.address)
     return None
 
@@ -91,13 +91,13 @@ def warn_about_moves(
 ) -> Iterator[Diagnostic]:
     """Warn about objects that move from the tree `files` to their `new_owners`, if Argo CD may delete them on the way.
 
-    `remaining_applications` (by file) and `staying_namespaces` are those that the tree still has after the move.
+    After the move, the tree still has the `remaining_applications`, keyed by file, and the `staying_namespaces`.
     """
     owner_by_namespace = {key.namespace: owner for key, owner in new_owners.items()}
     moved: dict[TreeApplication, dict[str, str]] = {}
     for key, entry in files.objects.items():
         new_owner = new_owners.get(key)
-        # If the Namespace `shop` leaves the tree while `shop/web` moves, it is reported with that move.
+        # If the Namespace `shop` leaves the tree while `shop/web` moves, report both as moving to the same owner.
         namespace_name = key.defined_namespace  # None unless the object is a Namespace
         if namespace_name is not None and key not in staying_namespaces:
             new_owner = owner_by_namespace.get(namespace_name, new_owner)

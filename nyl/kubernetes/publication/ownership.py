@@ -1,7 +1,8 @@
 """Stop two DeploymentTargets ("targets") from deploying the same Argo CD Application or Kubernetes object.
 
-Each target publishes a "tree" of manifests to Git. Targets that share a cluster or an Argo CD are "neighbours". Suppose
-that `staging` is about to publish the Deployment `shop/web`. `checked_update` looks at its neighbour `prod`:
+Each target publishes a "tree" of manifests to Git. A tree has a "child" Application per Release, and a "catalog"
+Application that syncs the children. Targets that share a cluster or an Argo CD are "neighbours". Suppose that `staging`
+is about to publish the Deployment `shop/web`. `checked_update` looks at its neighbour `prod`:
 
 | `prod` has published it (`files`) | `prod` declares it in the source (`declared`) | Result |
 | --- | --- | --- |
@@ -9,11 +10,9 @@ that `staging` is about to publish the Deployment `shop/web`. `checked_update` l
 | Yes | Yes | An error, or a warning if `staging` has published it before |
 | Yes | No | The object is moving, which is a warning if Argo CD may delete it on the way |
 
-`declared_conflicts` compares only the declarations, for `nyl validate`.
-
-Sometimes nyl only assumes that two Clusters are the same, because their kubeconfig contexts have the same name. Every
-message then explains this "assumption". If both targets already publish the same object, the assumption is
-doubtful, because in one cluster they would be overwriting each other. New conflicts are then only warnings.
+If two Clusters have the same kubeconfig context name, nyl assumes that they are one cluster, and each message explains
+this "assumption". If both targets already publish the same object, the assumption is doubtful, because in one cluster
+they would be overwriting each other. nyl then reports new conflicts only as warnings.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -49,7 +48,7 @@ class _PublishedBy(Enum):
     NEIGHBOUR = auto()
     """This update would publish it a second time."""
     BOTH = auto()
-    """Only a warning: separating the targets safely takes further publications, which an error would block."""
+    """This is only a warning, because an error would block the publications that separate the targets safely."""
 
     @property
     def severity(self) -> Severity:
@@ -57,10 +56,9 @@ class _PublishedBy(Enum):
 
 
 class CheckedUpdate(Struct, frozen=True):
-    """A planned update, and all warnings about it."""
+    """A planned update and its warnings. The errors are stored in the update, and `update.check()` raises them."""
 
     update: TreeUpdate
-    """`update.check()` also raises the errors about neighbours."""
     warnings: Sequence[Diagnostic]
 
 
@@ -76,16 +74,18 @@ def checked_update(
         return CheckedUpdate(update, update_warnings(tree, published, update, declarations))
     old = TreeFiles.published(published)
     new = TreeFiles.rendered(tree)
-    # A target that moves to this cluster has not deployed anything here yet, so all its objects count as added. It
-    # moves if it refers to another Cluster resource, or if the destination in its Applications changes.
+    # If the target now refers to another Cluster resource, or its Applications get another destination, it has not
+    # deployed anything to the new cluster yet. All of its objects then count as added.
     index = published.index
     has_other_cluster = index is not None and was_for_another_cluster(index, tree.cluster, declarations)
     deployed = NO_FILES if has_other_cluster or _changes_destination(old, new) else old
     conflicts = list(_Comparison(tree, deployed, new, neighbours).diagnostics())
 
-    # Deleting a Namespace endangers a neighbour's objects in it. Those that this target deploys too count as its own.
+    # Repeat the update's Namespace check, now counting the neighbours' objects, except those that this target also
+    # deploys. The result therefore replaces `update.errors`, which counted only this target's objects.
     errors = shared_deletions.namespace_removal_errors(old, new, neighbours, ignored=deployed.objects)
     errors += [conflict for conflict in conflicts if conflict.severity is Severity.ERROR]
+    # `update_warnings` also needs to know which neighbours use each Namespace. The wrapper passes it that lookup.
     find_warnings = partial(update_warnings, tree, published, update, declarations)
     warnings = shared_deletions.check_with_namespace_users(find_warnings, neighbours, ignored=deployed.objects)
     warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
@@ -93,7 +93,7 @@ def checked_update(
 
 
 class _Comparison(Struct, frozen=True):
-    """Finds the Applications and objects that a neighbour has too, or takes over. `diagnostics` is the entry point."""
+    """Finds the Applications and objects that a neighbour has too, or that move between it and this target."""
 
     tree: RenderedTree
     deployed: TreeFiles
@@ -149,15 +149,15 @@ class _Comparison(Struct, frozen=True):
                 new_owners[key] = f"{self.new.objects[key].application} of DeploymentTarget {self.tree.target.name}"
         if not new_owners:
             return
-        # The risk depends on the Applications and Namespaces that the neighbour will still have after the move.
+        # The old Application may delete a moved object. That depends on what the neighbour keeps after the move.
         applications = neighbour.files.applications
-        remaining = {file: each for file, each in applications.items() if will_republish_application(neighbour, each)}
+        staying = {file: each for file, each in applications.items() if will_republish_application(neighbour, each)}
         staying_namespaces = {
             key
             for key, found in neighbour.files.objects.items()
-            if found.application.file in remaining and key.is_namespace
+            if found.application.file in staying and key.is_namespace
         }
-        yield from neighbour_moves.warn_about_moves(neighbour.files, new_owners, remaining, staying_namespaces)
+        yield from neighbour_moves.warn_about_moves(neighbour.files, new_owners, staying, staying_namespaces)
 
     def _shared_applications(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         for file, application in self.new.applications.items():
@@ -206,13 +206,13 @@ class _Comparison(Struct, frozen=True):
 
 
 def declared_conflicts(targets: Sequence[tuple[DeclaredTarget, ClusterRoute]]) -> Iterator[Diagnostic]:
-    """Yield NYL-OBJECT-TAKEN for objects that two targets render. Only targets that share a cluster are rendered."""
+    """For `nyl validate`, yield NYL-OBJECT-TAKEN for objects that two targets in the same cluster both declare."""
     for (first, first_route), (second, second_route) in combinations(targets, 2):
         if not first_route.shares_cluster(second_route):
             continue
         conflicts = _declared_by_both(first, second)
-        # An assumed cluster always causes just a warning here. Only the published trees would show whether the targets
-        # already overlap, and those may not have been fetched.
+        # If nyl only assumes that the cluster is shared, report a warning. nyl cannot tell here whether the assumption
+        # is doubtful, because the published trees may not have been fetched.
         if assumption := second_route.cluster_assumption(first_route):
             conflicts = map(assumption.explain, _first_as_warning(conflicts))
         yield from conflicts
@@ -235,7 +235,7 @@ def _declared_by_both(first: DeclaredTarget, second: DeclaredTarget) -> Iterator
 
 
 def _first_as_warning(conflicts: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
-    """Keep one conflict as a warning. If the clusters are in fact different, every Release would be reported."""
+    """Keep only the first conflict, as a warning. If the clusters differ, every Release may have a false conflict."""
     return (replace(first, severity=Severity.WARNING) for first in islice(conflicts, 1))
 
 
@@ -245,7 +245,6 @@ def _is_exclusive(key: ObjectKey, facts: FileFacts) -> bool:
 
 
 def _changes_destination(old: TreeFiles, new: TreeFiles) -> bool:
-    # `children` are the Applications of the Releases, without the parent Application that syncs them.
     return bool(old.children and new.children and old.children[0].cluster != new.children[0].cluster)
 
 

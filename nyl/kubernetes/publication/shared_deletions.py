@@ -2,11 +2,10 @@
 
 Suppose that `staging` defines the Namespace `shop`, in which `prod` has a Deployment. If `staging` removed the
 Namespace from its *tree*, the manifests that it publishes for Argo CD, Kubernetes would delete that Deployment too.
-
 A teardown removes the whole tree, so it can also delete Applications and objects that both targets define.
 
-If two kubeconfig contexts have the same name, nyl only *assumes* that the targets share a cluster or an Argo CD. A
-message that depends on such an assumption explains it. It is still an error, because a deletion cannot be undone.
+If two kubeconfig contexts have the same name, nyl *assumes* that the targets share a cluster or an Argo CD, and says so
+in its messages. The messages are still errors, because a deletion cannot be undone.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -31,7 +30,7 @@ def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterat
     """Yield an error for each part of a tree whose deletion would delete a neighbour's objects."""
     if not neighbours:
         return
-    # If Argo CD deletes a Namespace only after a person confirms, report it too, because the teardown needs that.
+    # A Namespace with `Delete=confirm` counts as deleted, because the teardown cannot finish until someone confirms.
     problems = namespace_removal_errors(files, NO_FILES, neighbours, ignored=(), includes_unconfirmed=True)
     for neighbour in neighbours:
         if neighbour.shares_argocd:
@@ -44,9 +43,10 @@ def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterat
 def namespace_removal_errors(
     old: TreeFiles, new: TreeFiles, neighbours: Sequence[Neighbour], ignored: _Keys, includes_unconfirmed: bool = False
 ) -> list[Diagnostic]:
-    """Return an error for each Namespace that `new` removes while it is in use.
+    """Return an error for each Namespace that Argo CD would delete while it is in use, if `new` replaced `old`.
 
-    The neighbours' `ignored` objects, which this target deploys too, do not count as a use.
+    `ignored` lists the objects that this target deploys too. A neighbour's copy of them does not count as a use.
+    With `includes_unconfirmed`, a deletion counts even if Argo CD would first wait for a person to confirm it.
     """
 
     def find_errors(users: OtherUsers) -> list[Diagnostic]:
@@ -59,12 +59,15 @@ def namespace_removal_errors(
 def check_with_namespace_users(
     check: Callable[[OtherUsers], list[Diagnostic]], neighbours: Sequence[Neighbour], ignored: _Keys
 ) -> list[Diagnostic]:
-    """Run `check(users)`, where `users("shop")` returns a list such as `["argocd/web of DeploymentTarget prod"]`."""
+    """Return the diagnostics of `check(users)`, and add a note to those that depend on an assumed shared cluster.
+
+    `users("shop")` lists the neighbours' Applications in that Namespace, as in `argocd/web of DeploymentTarget prod`.
+    """
     diagnostics = check(partial(_namespace_users, neighbours, ignored))
     assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
     if not diagnostics or assumption is None:
         return diagnostics
-    # If a diagnostic disappears without the neighbours that are only assumed to share the cluster, it must say so.
+    # Check again with only the certain neighbours. A diagnostic that then disappears depends on the assumption.
     certain_neighbours = [neighbour for neighbour in neighbours if not neighbour.cluster_assumption]
     certain_diagnostics = check(partial(_namespace_users, certain_neighbours, ignored))
     return [each if each in certain_diagnostics else assumption.explain(each) for each in diagnostics]
@@ -76,7 +79,7 @@ def _namespace_users(neighbours: Iterable[Neighbour], ignored: _Keys, namespace:
         for key, entry in neighbour.files.objects.items():
             if key.namespace == namespace and key not in ignored:
                 users.add(neighbour.describe(entry.application))
-        # Without the published tree, only the declarations show who uses the namespace.
+        # If the published tree is unreadable, use the destination namespaces of the neighbour's declared Releases.
         if neighbour.read_error:
             for address, name in neighbour.declared.applications.items():
                 if neighbour.declared.releases[address].destination == namespace:
@@ -86,7 +89,7 @@ def _namespace_users(neighbours: Iterable[Neighbour], ignored: _Keys, namespace:
 
 def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
     for application in files.children:
-        is_shared = application.file in neighbour.files.paths  # The path consists of its namespace and name.
+        is_shared = application.file in neighbour.files.paths  # The same path means the same namespace and name.
         if is_shared and application.cascades:
             yield Diagnostic(
                 Code.APPLICATION_TAKEN,

@@ -3,11 +3,9 @@
 The tree's index, `_nyl/index.json`, lists the files that nyl owns. For example, after the Release `web` is deleted, the
 update removes the files of `web` that the index lists.
 
-Argo CD syncs each Release through an Application, and the Applications through a parent Application, the *catalog*,
-whose *children* they are. If `web` has delete hooks, Argo CD reads them from the branch while it deletes the
-Application. The files of `web` therefore stay, and the index lists them as *kept* instead of owned.
-
-Call `tree_update` to plan, and `TreeUpdate.check` before writing.
+Argo CD syncs each Release through a *child* Application, and the children through a parent Application, the *catalog*.
+If `web` has delete hooks, Argo CD reads them from the branch while it deletes the Application. The update then leaves
+the files of `web` on the branch, and the index lists them as *kept* instead of owned.
 """
 
 from msgspec import Struct
@@ -27,7 +25,7 @@ from nyl.kubernetes.publication.removals import outliving_files
 
 
 class TreeUpdate(Struct, frozen=True):
-    """A planned update."""
+    """An update that `tree_update` has planned. Call `check` before writing it."""
 
     place: str
     """The destination, as described in messages."""
@@ -37,7 +35,7 @@ class TreeUpdate(Struct, frozen=True):
     """The index after the update."""
     writes_index: bool
     unreadable: tuple[NylError, ...] = ()
-    """Errors for missing source directories, or for removals that an unreadable declaration may have caused."""
+    """Errors about the source: a missing directory, or an unreadable declaration that may have caused a removal."""
     kept: tuple[str, ...] = ()
     """The files that this update turns from owned into kept."""
     errors: tuple[NylError, ...] = ()
@@ -85,7 +83,7 @@ def tree_update(
     still_kept, owned_again = _split_kept_files(found, present, new)
     changes = tree_changes(_desired_files(tree, set(newly_kept)), {**owned, **owned_again}, present)
 
-    # Build the index. The existing one stays if the tree is unchanged, even if the source commit is new.
+    # Build the index. If the tree is unchanged, reuse the existing index, even if the source commit is new.
     index = replace(_new_index(tree, changes, owner), kept=still_kept | newly_kept)
     writes_index = True
     if found is not None:
@@ -99,24 +97,24 @@ def tree_update(
             writes_index = False
 
     # Collect the errors that `TreeUpdate.check` raises.
-    source_errors = tree.missing_sources
-    if found is not None and not source_errors:
-        source_errors = tuple(unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
-    errors = tuple(namespace_errors(old, new))
+    unreadable_errors = tree.missing_sources
+    if found is not None and not unreadable_errors:
+        unreadable_errors = tuple(unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
+    errors = tuple(namespace_errors(old, new))  # for deleting a Namespace that is still in use
     kept = tuple(sorted(newly_kept))
-    return TreeUpdate(place, target.name, changes, index, writes_index, source_errors, kept, errors)
+    return TreeUpdate(place, target.name, changes, index, writes_index, unreadable_errors, kept, errors)
 
 
 def _split_kept_files(
     index: Index | None, present: ExistingFiles, new: TreeFiles
 ) -> tuple[dict[str, str], dict[str, str]]:
-    """Return the digests of the files that earlier updates kept: those that stay kept, and those to own again."""
+    """Split the files that earlier updates kept into those that stay kept and those to own again, with digests."""
     still_kept, owned_again = {}, {}
     for path, digest in index.kept.items() if index else ():
         if path not in present.digests:
             continue  # A user has deleted the file.
         if new.application_syncing(path):
-            # If `web` is added again, it would deploy the kept file. Own it, so that it is removed or overwritten.
+            # If `web` is added again, its Application would deploy the kept file. Own the file to remove or replace it.
             owned_again[path] = present.digests[path]
         else:
             still_kept[path] = digest
@@ -126,13 +124,13 @@ def _split_kept_files(
 def _desired_files(tree: RenderedTree, newly_kept: set[str]) -> DesiredFiles:
     """Return the rendered files, and the files that the update must not remove although they are not rendered.
 
-    Releases can read inputs from a file in the tree, such as `images.json`, which either nyl or the user publishes.
+    A *state file*, such as `images.json`, supplies inputs to Releases. Either nyl or the user publishes it.
     """
     digests = {path: facts.sha256 for path, facts in tree.files.items()}
-    # A file that is not a manifest, such as `images.json`, may replace one that nyl does not own.
+    # A file without a Kubernetes object, such as a state file, may replace a file that nyl does not own.
     may_overwrite_unowned = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
-    preserve_and_disown = tree.read_state | newly_kept  # the input files that the user publishes, and the kept files
-    preserve_and_own = tree.suspended_state  # the input files that nyl published for Releases that are now disabled
+    preserve_and_disown = tree.read_state | newly_kept  # `read_state` has the state files that the user publishes.
+    preserve_and_own = tree.suspended_state  # the state files that nyl published for Releases that are now disabled
     return DesiredFiles(digests, may_overwrite_unowned, preserve_and_disown, preserve_and_own)
 
 
@@ -148,16 +146,16 @@ def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | Non
         tree.commit,
         owner,
         tree.project,
-        # With these records, the next run can reuse unchanged Releases. It trusts them only if the index matches the
-        # digest in a unit's receipt, so they are omitted if no unit publishes the tree.
+        # These records let the next run skip rendering unchanged Releases. That run trusts them only if a unit's
+        # receipt has the index's digest, so they are omitted if no unit publishes the tree.
         releases=tree.records() if owner else {},
     )
 
 
 def _last_applications(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
-    """If the tree has become empty, return the Applications that it had before, and otherwise ().
+    """Return the children that the tree had before it became empty, or () if it still has children.
 
-    Argo CD may still be deleting them, so a later teardown waits for them.
+    Argo CD may still be deleting those Applications, so a later teardown waits for them.
     """
     # A tree has at most one catalog, so a second file must be a child. Counting files avoids parsing them.
     has_children = len(new.application_files) > 1 or bool(new.children)

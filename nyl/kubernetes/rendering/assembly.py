@@ -1,11 +1,12 @@
-"""Combine a DeploymentTarget's rendered Releases into its tree: the directory of manifests that Argo CD syncs.
+"""Combine the rendered Releases of a DeploymentTarget ("target") into its *tree*: the directory that Argo CD syncs.
 
     platform/web/     the objects of the Release `web` in the ApplicationGroup `platform`, and its generated Namespace
     _nyl/namespaces/  generated Namespaces that belong to no Release
     _nyl/catalog/     the catalog: Argo CD's Applications and AppProjects, and a parent Application that syncs them
 
 A tree can also have *state files*, such as `images.json`, which supply inputs to Releases and are unrelated to nyl's
-state. To check the files for conflicts, nyl needs only their `FileFacts`: the hashes, the object, and its source line.
+state. `TreeAssembly.tree` generates the files that no Release renders, and checks all files for conflicts. The checks
+read only each file's `FileFacts`: its hashes, the identity of its Kubernetes object, and the object's source line.
 """
 
 import hashlib
@@ -40,10 +41,10 @@ class _File(Struct, frozen=True):
 
 
 class TreeAssembly(Struct, frozen=True):
-    """The parts of a tree: the target's declarations, its Releases' inputs, and their rendered output."""
+    """The parts of a tree: the declarations, the values of the Releases' inputs, and the rendered Releases."""
 
     plan: TargetReleases
-    """The ApplicationGroups and Releases to render."""
+    """The declared target, ApplicationGroups and Releases. Its `session` has the source commit and the caches."""
     inputs: ResolvedInputs
     releases: Mapping[ReleaseAddress, RenderedRelease]
 
@@ -55,12 +56,12 @@ class TreeAssembly(Struct, frozen=True):
         check_folders(self.plan, problems)
         check_includes(self.plan, self.releases, problems)
         files = [*self._release_files(), *((path, file.facts) for path, file in extra_files.items())]
-        check_objects(files, problems, dict(self._assumed_namespaces_by_path()))
+        check_objects(files, problems, dict(self._assumed_namespaces_by_path()))  # finds duplicate objects
         for problem in path_collisions(files):
             problems.add(problem)
         source_digests = self._source_digests(problems)
         problems.raise_any()
-        all_digests = {**source_digests, **self.inputs.provenance}  # `provenance` has the digests of the inputs.
+        all_digests = {**source_digests, **self.inputs.provenance}  # of the source files, and of the Releases' inputs
         target = self.plan.target
         session = self.plan.session
         return RenderedTree(
@@ -68,11 +69,11 @@ class TreeAssembly(Struct, frozen=True):
             cluster=target.cluster,
             files=dict(sorted(files)),
             contents=CompiledContents({path: file.content for path, file in extra_files.items()}, contents),
-            inputs=dict(sorted(all_digests.items())),
+            inputs=dict(sorted(all_digests.items())),  # everything that the tree was rendered from
             commit=session.commit,
             releases=len(self.releases),
-            read_state=self.inputs.read_state,  # the state files that the user publishes, which nyl must not remove
-            suspended_state=self.inputs.suspended_state,  # nor those that it published for groups that are now disabled
+            read_state=self.inputs.read_state,  # the state files that the user publishes
+            suspended_state=self.inputs.suspended_state,  # the state files of disabled ApplicationGroups
             warnings=(
                 *self._rendering_warnings(),
                 *tree_warnings.argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
@@ -80,8 +81,8 @@ class TreeAssembly(Struct, frozen=True):
                 *unfiltered_warnings(session.unfiltered),  # files whose Git filter is not set up
             ),
             project=session.identity,  # lets publishing detect that it would overwrite another project's tree
-            unreadable=self.plan.unreadable,  # lists the declarations that only seem deleted, such as after a typo
-            missing_sources=self.plan.missing_sources,  # errors for the groups whose directory does not exist
+            unreadable=self.plan.unreadable,  # lists the declarations that nyl cannot read, such as after a typo
+            missing_sources=self.plan.missing_sources,  # errors for ApplicationGroups whose directory is missing
         )
 
     def _extra_files(self, generated: Mapping[str, Manifest]) -> dict[str, _File]:
@@ -108,10 +109,7 @@ class TreeAssembly(Struct, frozen=True):
                 yield folder
 
     def _assumed_namespaces_by_path(self) -> Iterator[tuple[str, str]]:
-        """Yield the path of each object that may be namespaced or cluster-scoped, because its CRD is unknown.
-
-        The search for duplicates assumes its Release's namespace, which is yielded with the path.
-        """
+        """Yield the path of each object that may be namespaced (its CRD is unknown), with its Release's namespace."""
         for address, release in self.releases.items():
             unknown = tree_warnings.kinds_of_unknown_scope([release])
             if not unknown:
@@ -123,8 +121,8 @@ class TreeAssembly(Struct, frozen=True):
 
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
-        # Each preview copies a target and needs a separate namespace. So if the project has previews, an error about
-        # the namespace `shop-dev` of the target `dev` suggests `shop-{{ target.metadata.name }}`.
+        # An error about the namespace `shop-dev` of the target `dev` may suggest `shop-{{ target.metadata.name }}`.
+        # Enable that suggestion only if the project has previews, because each preview needs a separate namespace.
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
         name_to_replace = self.plan.target.name if has_previews else None
         try:
@@ -155,7 +153,7 @@ class TreeAssembly(Struct, frozen=True):
         """Return the digest of each source file. They are published as a record of the tree's origin."""
         local_files = dict(self.plan.sources())  # by path, starting with nyl.toml and the declarations
         remote_files: dict[str, str] = {}  # by `@git/<url>@<commit>/<path>`
-        local_links: dict[str, str] = {}  # by `@link/<path>`. The commit already determines a remote symlink.
+        local_links: dict[str, str] = {}  # by `@link/<path>`. Remote symlinks need no digest, as a commit pins them.
         for address, release in self.releases.items():
             remote = self.plan.remote.source(self.plan.releases[address].group)
             if remote is not None:
@@ -163,15 +161,15 @@ class TreeAssembly(Struct, frozen=True):
                 continue
             local_files.update(release.sources)
             for path, target in release.links.items():
-                if target:  # '' stands for a missing path.
+                if target:  # An empty target means that the path does not exist.
                     local_links[f"{LINK}{path}"] = hashlib.sha256(os.fsencode(target)).hexdigest()
         check_sources(local_files, problems)
         return {**local_files, **remote_files, **local_links}
 
     def _rendering_warnings(self) -> tuple[Diagnostic, ...]:
-        of_releases = (warning for release in self.releases.values() for warning in release.warnings)
-        of_kinds = tree_warnings.unknown_kinds(self.releases.values())
-        return tuple(dict.fromkeys((*self.plan.warnings, *self.inputs.warnings, *of_releases, *of_kinds)))
+        release_warnings = (warning for release in self.releases.values() for warning in release.warnings)
+        kind_warnings = tree_warnings.unknown_kinds(self.releases.values())
+        return tuple(dict.fromkeys((*self.plan.warnings, *self.inputs.warnings, *release_warnings, *kind_warnings)))
 
 
 def check_sources(sources: Iterable[str], problems: Problems) -> None:

@@ -2,7 +2,8 @@
 
 If `x` is `build #42`, plain Jinja renders `title: {{ x }}` as `title: build #42`, and YAML drops `#42` as a comment.
 The right escaping depends on the scalar around the value, which is known only after rendering. `Printer.instrument`
-therefore rewrites the template to print a placeholder, and to record the value in `Printer.printed` for a later pass.
+therefore rewrites the template to print a placeholder, and to record the value in `Printer.printed`. `escaping.py` then
+replaces each placeholder, and reports *suspects*: values that are probably mistakes, such as the None in `vNone`.
 """
 
 import re
@@ -36,13 +37,11 @@ _CAPTURING = (nodes.Macro, nodes.CallBlock, nodes.FilterBlock, nodes.AssignBlock
 
 
 class TextOrigin(IntEnum):
-    """How much of a printed string the template's author controls. A mixed string has the highest of its origins.
+    """Who is responsible for the YAML syntax in printed text. A mixed expression has the highest origin of its parts.
 
-    DATA        `x`                                  YAML syntax in it is probably accidental.
-    COMPUTED    `x | join(',')`, `x | to_yaml`       YAML syntax in it is probably intended.
-    YAML        `x | tojson`, the call of a macro    The template has already quoted, escaped or indented it.
-
-    `_origin` decides from the expression. When printing, a value that is no string, or is a literal, is not DATA.
+    DATA        `x`, if its value is a string                    YAML syntax in the text is probably accidental.
+    COMPUTED    `x | join(',')`, `x | to_yaml`, `'a'`, None      YAML syntax in the text is probably intended.
+    YAML        `x | tojson`, the call of a macro                The template has already escaped or indented the text.
     """
 
     DATA = 0
@@ -57,7 +56,7 @@ class Printed(Struct, frozen=True):
     text: str
     origin: TextOrigin
     parts: tuple[Any, ...]
-    """The values in `text` that may be mistakes, such as `(None,)` if `{{ 'v' ~ x }}` has printed `vNone`."""
+    """The suspects in `text`, such as `(None,)` if `{{ 'v' ~ x }}` has printed `vNone`."""
 
 
 class Printer:
@@ -86,7 +85,7 @@ class Printer:
 
     @pass_context  # prevents evaluation at compile time
     def _print(self, _: Any, value: Any, expression_origin: int, literals: tuple[Any, ...]) -> str:
-        """Return the draft's text for a `{{ ... }}`, whose constants are `literals`: the value, or a placeholder."""
+        """Return the value of a `{{ ... }}` as text, or a placeholder. `literals` are the expression's constants."""
         value = plain_data(self._environment.check_printable(value))
         text = str(value)
         if type(value) in (int, float):  # a number has no character that needs escaping
@@ -104,7 +103,7 @@ class Printer:
         return self._print_unescaped(printed)
 
     def _print_unescaped(self, printed: Printed) -> str:
-        """Print a string such as "web" as it is. "build #42" gets a placeholder, and so does a variable's "true"."""
+        """Return safe text such as `web` unchanged. Use a placeholder for `build #42`, or for the DATA text `true`."""
         needs_escaping = bool(printed.text) and not _SAFE.fullmatch(printed.text)
         is_data = printed.origin is TextOrigin.DATA
         if needs_escaping or printed.parts or (is_data and changes_type(printed.text, self._rules)):
@@ -112,9 +111,9 @@ class Printer:
         return printed.text
 
     def _print_escaped(self, printed: Printed, literals: tuple[Any, ...]) -> str:
-        """Print text that the template has escaped. It gets a placeholder only if it has to be checked."""
+        """Return text that the template has escaped, or a placeholder if `escaping.py` may have to warn about it."""
         text = printed.text
-        # Inside quotes, YAML alters a newline or a backslash. The later pass can warn of that only for a placeholder.
+        # Inside quotes, YAML alters a newline or a backslash. Only a backslash in the template's own literals counts.
         template_writes_backslash = any("\\" in str(literal) for literal in literals)
         needs_check = printed.parts or template_writes_backslash or "\n" in text or PLACEHOLDER in text
         if not needs_check:
@@ -131,7 +130,7 @@ class Printer:
 
     @pass_context
     def _capture(self, _: Any, value: Any, origin: int, literals: tuple[Any, ...]) -> Any:
-        """Print a value in a macro or another capturing block. A string cannot be escaped here, only recorded."""
+        """Print a value inside one of the `_CAPTURING` blocks. It cannot get a placeholder, so only note suspects."""
         value = plain_data(self._environment.check_printable(value))
         if value is None or isinstance(value, list | dict):  # `flow_text` writes JSON, such as `null` for None
             return str(value) if prints_as_yaml(value) else flow_text(value)
@@ -142,8 +141,8 @@ class Printer:
 
     @pass_context
     def _convert(self, _: Any, value: Any, function: str = "") -> Any:
-        """Record a value that is about to become text in Python's notation, such as `True`, `None` or `['a']`."""
-        # `| string` on a collection explicitly requests that notation.
+        """Note a value as a suspect if it is about to become text in Python's notation, such as `True` or `['a']`."""
+        # A collection with `| string` is not a suspect, because the template explicitly requests that notation.
         if isinstance(value, bool | None) or (isinstance(value, list | tuple | dict) and function != "string"):
             self._environment.check_printable(value)
             self._suspects.note_converted(value)
@@ -151,7 +150,7 @@ class Printer:
 
 
 def _string_origin(text: str, expression_origin: TextOrigin, literals: tuple[Any, ...]) -> TextOrigin:
-    """Return the origin of a printed string. It is not DATA if the template has supplied it instead of a variable."""
+    """Return the expression's origin, but change DATA to COMPUTED if a literal supplied the text."""
     is_literal = text in literals  # the default in `x | default('[]')`
     is_omitted_literal = not text and bool(literals)  # `'a' if x`, if `x` is false
     if expression_origin is TextOrigin.DATA and (is_literal or is_omitted_literal):
@@ -193,16 +192,16 @@ def _check_native_operands(tree: nodes.Template) -> None:
 
 
 def _assigned_origins(tree: nodes.Template) -> dict[str, TextOrigin]:
-    names = {macro.name: TextOrigin.YAML for macro in tree.find_all(nodes.Macro)}
+    """Map each macro and each variable from `{% set %}` to the origin of its text."""
+    origins = {macro.name: TextOrigin.YAML for macro in tree.find_all(nodes.Macro)}
     for node in tree.find_all(nodes.Stmt):
         if isinstance(node, nodes.Assign | nodes.AssignBlock) and isinstance(node.target, nodes.Name | nodes.NSRef):
-            origin = _origin(node.node, names) if isinstance(node, nodes.Assign) else TextOrigin.YAML
-            names[node.target.name] = max(origin, names.get(node.target.name, origin))
-    return names
+            origin = _origin(node.node, origins) if isinstance(node, nodes.Assign) else TextOrigin.YAML
+            origins[node.target.name] = max(origin, origins.get(node.target.name, origin))
+    return origins
 
 
-def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrigin:
-    """Classify an expression by its syntax: `x` is DATA, `x | join(',')` is COMPUTED, and `x | tojson` is YAML."""
+def _origin(expression: nodes.Node, variable_origins: dict[str, TextOrigin]) -> TextOrigin:
     operands = list(_operands(expression))
     functions = set(map(_called_name, operands))
     variables = [node.name for node in operands if isinstance(node, nodes.Name)]
@@ -212,12 +211,13 @@ def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrig
     if functions & _ESCAPING_FILTERS or "loop" in functions or maps_escaping_filter:
         return TextOrigin.YAML
 
-    inherited = max((assigned.get(name, TextOrigin.DATA) for name in variables), default=TextOrigin.DATA)
+    inherited = max((variable_origins.get(name, TextOrigin.DATA) for name in variables), default=TextOrigin.DATA)
     has_text_function = bool(functions & {*_TEXT_FILTERS, "joiner", "to_yaml"})
     has_text_operator = any(isinstance(node, nodes.Concat | nodes.Add | nodes.Mod | nodes.Mul) for node in operands)
     if variables and not (has_text_function or has_text_operator):
         return inherited
-    # A quote or backslash in a literal, as in `x | replace("'", "''")` or `'"a"'`, is the template's own escaping.
+    # The expression builds text, as in `x | replace("'", "''")`, or is constant, as in `'"a"'`. If one of its literals
+    # has a quote or a backslash, assume that the template does its own escaping.
     if re.search(r"""['"\\]""", "".join(literals)):
         return TextOrigin.YAML
     return max(inherited, TextOrigin.COMPUTED)
