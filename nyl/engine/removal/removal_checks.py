@@ -1,20 +1,19 @@
-"""Decide what a reconcile does with the recorded units that its source commit lacks.
+"""Decide what a reconcile does with the *leaving* units: those that are in nyl's state, but not in the source commit.
 
-Suppose that `db` is in nyl's state, but missing from the source commit. Its author may not want a teardown, so
-`check_removals` updates its desired document in the ledger first:
+Suppose that `db` is leaving. The commit's author may not want a teardown, so before the run deletes anything,
+`check_removals` updates the desired document of `db` in the ledger:
 
 | Case | Result |
 | --- | --- |
-| Its file no longer parses, or is encrypted | An error from `removal_evidence.py` |
-| Its newest declaration has Retain, even in a commit that the environment skipped | It gets Retain |
-| The source commit is a rollback, and a Retain was merged since | It gets Retain |
-| The source commit is a hotfix that branched off before `db` was added | It is *spared* |
-| Otherwise | It gets the policy of its newest declaration |
+| The file of `db` no longer parses, or is encrypted | The run fails |
+| The last declaration of `db` has Retain, even if it was never deployed | `db` gets Retain |
+| The source commit is a rollback, and a later commit gives `db` Retain | `db` gets Retain |
+| The source commit is a rollback, and `db` has `forwardOnly`, as a migration may | `db` is *spared* |
+| The source commit is a hotfix that branched off before `db` was added | `db` is spared |
+| Otherwise | `db` gets the policy of its last declaration |
 
-A spared unit becomes a tombstone with an unchanged policy, until a commit declares or removes it.
-
-Two commits from nyl's state matter. The *deployed commit* is that of the environment's last reconcile. A unit's
-*declaring commit* is the last deployed one that is known to have declared it.
+A spared unit becomes a tombstone, but its deletion policy does not change. The tombstone remembers the *declaring
+commit*, which is the last deployed commit known to declare the unit. Later runs compare their source commit with it.
 """
 
 from collections.abc import Collection
@@ -42,37 +41,37 @@ def check_removals(
 ) -> tuple[Diagnostic, ...]:
     """Update the leaving units in `ledger.desired`, and return the warnings about the spared ones.
 
-    `branches` tells from the Git history whether the source commit is a hotfix or a rollback. Without it, no unit is
-    spared. Also sets `ledger.rolled_back`. Raises the errors of `deletion_policies`.
+    `branches` determines whether the source commit is a hotfix or a rollback. If it is None, no unit is spared.
+    Sets `ledger.rolled_back` to the units that leave only because of a rollback. Raises as `deletion_policies` does.
     """
-    tombstones = {name for name, document in ledger.recorded.items() if is_tombstone(document)}
+    recorded_tombstones = {name for name, document in ledger.recorded.items() if is_tombstone(document)}
     leaving = _leaving_units(prepared, ledger, branches)
     if not leaving:
         return ()
     drivers = RecordedKinds(workspace.recorded_driver)
-    policies = _newest_policies(workspace, prepared, ledger, leaving.values())
+    policies = _last_declared_policies(workspace, prepared, ledger, leaving.values())
     warnings = []
     for name, document in leaving.items():
         updated = drivers.with_policy(document, policies[name])
-        # If a leaving unit was a tombstone, this commit has really removed it, so it is not spared a second time.
-        may_spare = name not in tombstones
+        # `leaving` has a tombstone only if the source commit has removed it on purpose, so do not spare it again.
+        may_spare = name not in recorded_tombstones
         if may_spare and branches is not None and _should_spare(prepared, ledger, branches, drivers, updated):
             declaring_commit = _declaring_commit(ledger, updated)
             updated = mark_retained(updated, spared_since=declaring_commit)  # makes it a tombstone
-            # Skip the warning if the unit has no teardown, because the user then has nothing to decide. Also skip it if
-            # the source commit declares the name with another kind, because nyl then releases the tombstone at once.
+            # Warn only if the unit has a teardown, because otherwise the user has nothing to decide. If a unit of
+            # another kind takes its name, do not warn either, because nyl then releases the tombstone immediately.
             if drivers.tears_down(document) and name not in prepared.kinds:
                 warnings.append(kept_warning(prepared.name, name, prepared.source.commit, declaring_commit))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
-    # If the checkout is ahead of the source commit and has `db`, no one removed it: it leaves because of a rollback.
-    source = _source_or_snapshot_base(prepared)
+    # If the checkout is newer than the source commit and still enables `db`, then `db` leaves because of a rollback.
+    source = _committed_source(prepared)
     ledger.rolled_back = enabled_in_checkout(workspace, prepared.environment, source, leaving.values())
     return tuple(warnings)
 
 
 def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, branches: Forks | None) -> dict[str, DesiredUnit]:
-    """Return the units that the source commit lacks, and whose deletion policy it can still change."""
+    """Return the leaving units, except those that are held or whose deletion policy is final."""
     leaving = {}
     for name, document in ledger.recorded.items():
         is_declared = prepared.kinds.get(name) == (document.unit.api_version, document.unit.kind)
@@ -85,36 +84,31 @@ def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, branches: Fork
         if declaring_commit is None:
             leaving[name] = document
         elif branches is not None and branches.removes(document, declaring_commit):
-            # The source commit descends from the declaring one, or its own branch has removed the unit. The tombstone
-            # therefore leaves like an active unit.
+            # The source commit has removed the spared unit on purpose, so the unit now leaves as an active one would.
             leaving[name] = replace(document, lifecycle=LifecycleState.ACTIVE)
     return leaving
 
 
-def _newest_policies(
+def _last_declared_policies(
     workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, documents: Collection[DesiredUnit]
 ) -> dict[str, DeletionPolicy]:
     """Return the policies of leaving units by name, from the source commit's history and from the checkout's."""
-    # A pull request is read as one commit. A squash merge would drop a Retain that only its intermediate commits have.
+    # Read a pull request as one commit, because a squash merge would lose a Retain in an intermediate commit.
     commit = as_squashed(workspace, prepared.source)
     policies = deletion_policies(workspace, prepared.environment, commit, documents, deployed_commit(ledger))
-    retained = retained_in_checkout(workspace, prepared.environment, _source_or_snapshot_base(prepared), documents)
+    retained = retained_in_checkout(workspace, prepared.environment, _committed_source(prepared), documents)
     return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
 
 
 def _should_spare(
     prepared: PreparedEnvironment, ledger: Ledger, branches: Forks, drivers: RecordedKinds, document: DesiredUnit
 ) -> bool:
-    """Return whether a leaving unit is spared.
-
-    A hotfix spares the units that its own branch has not removed, such as one that was added after the branch point.
-    A rollback to an ancestor spares only the units with `forwardOnly`, such as a migration.
-    """
+    """Return whether a leaving unit is missing only because of a hotfix or a rollback, and must therefore stay."""
     observed = ledger.observed_of(document.unit.name)
-    # A retained unit is kept anyway, and one that never started has nothing to lose.
+    # A unit with Retain keeps its resources anyway, and a unit that never started has none.
     if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
         return False
-    # A run at this commit has already marked the unit as deleting. Deciding again would fetch history for nothing.
+    # If an earlier run of this commit marked the unit as deleting, keep that decision, which saves a fetch.
     if document.deletion is not None and deployed_commit(ledger) == prepared.source.commit:
         return False
     driver = drivers.driver_of(document.unit)
@@ -125,8 +119,9 @@ def _should_spare(
 
 def _declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:
     last_run = ledger.snapshot.environment_record
-    # Suppose that commit A last changed `db`, B removed it, and C restored it unchanged and was deployed. Prefer C to A
-    # (`document.source_commit`), because a search from A would mistake B for the present removal.
+    # `document.source_commit` is the commit that last changed the unit, say A. Suppose that B removed the unit, and
+    # that C restored it unchanged. If the last run deployed C, return C, because a search from A would find the
+    # removal in B and mistake it for a new one.
     if last_run is not None and document.deletion is None and document.unit.name in last_run.ownership:
         return last_run.source_commit
     return document.source_commit
@@ -138,7 +133,7 @@ def deployed_commit(ledger: Ledger) -> str | None:
     return record.source_commit if record else None
 
 
-def _source_or_snapshot_base(prepared: PreparedEnvironment) -> str | None:
-    """Return the source commit, or the commit that a snapshot of the working tree is based on."""
+def _committed_source(prepared: PreparedEnvironment) -> str | None:
+    """Return the source commit, or with --worktree, the checked-out commit under the uncommitted changes."""
     source = prepared.source
     return source.snapshot.base if source.snapshot else source.commit

@@ -1,10 +1,10 @@
 """Read the deletion policy of a removed unit from the Git history, or raise an error if it cannot be known.
 
-Suppose that commit A gives `db` Retain, its child B deletes `db`, and the environment skips A. The state still says
-Teardown, but the resources must be kept. `deletion_policies` therefore searches the history for the unit's `Lineage`.
-Its field `newest` has the last declaration on each merged branch, by commit: here only that of A.
+Suppose that commit A gives `db` Retain, the next commit deletes `db`, and the environment never deploys A. nyl's state
+still has the policy Teardown, but the resources must be kept. `deletion_policies` therefore searches the history for
+the last *declaration* of `db`, which is its YAML in a commit. Each merged branch can have its own last declaration.
 
-`document` is the unit's desired state, and a *declaration* is its YAML in a commit.
+The search returns a `Lineage`, whose `newest` maps commits to those declarations. Here it has only the one in A.
 """
 
 from collections.abc import Iterable, Iterator
@@ -37,9 +37,9 @@ def deletion_policies(
 ) -> dict[str, DeletionPolicy]:
     """Return the policy of each recorded unit's newest declaration up to `commit`, by name.
 
-    `deployed` is the environment's last reconciled commit. Tombstones and requested or started teardowns are omitted.
-    Raises NYL-DECLARATION-UNREADABLE or NYL-KIND-UNKNOWN if a declaration may exist but cannot be read, and
-    NYL-SOURCE-MISSING or NYL-REMOTE-UNAVAILABLE if the history is unavailable.
+    `deployed` is the commit of the environment's last reconcile. A unit whose policy is final is omitted, for example
+    if its teardown has started. Raises NYL-DECLARATION-UNREADABLE or NYL-KIND-UNKNOWN if a declaration may exist but
+    cannot be read, and NYL-SOURCE-MISSING or NYL-REMOTE-UNAVAILABLE if the history is unavailable.
     """
     undecided = list(filter(can_change_policy, documents))
     if not undecided:
@@ -52,7 +52,7 @@ def deletion_policies(
         try:
             policies[document.unit.name] = evidence.policy(document)
         except NylError as error:
-            # An error that names no unit, such as an unreachable remote, would only repeat for the others.
+            # If the error is not about this unit, as with an unreachable remote, stop, because it would only repeat.
             if error.diagnostic.unit is None:
                 raise
             problems.add(error)
@@ -79,32 +79,31 @@ class RemovalEvidence:
         unit = document.unit
         lineage = self._history.lineage(unit, self._commit)
         if lineage is None:
-            # The commits that a shallow clone lacks may declare Retain.
+            # This shallow clone lacks commits, which may declare Retain. That matters only if the unit has a teardown.
             if self._supports_teardown(document):
                 raise self._missing_history_error(unit.name)
             lineage = Lineage()
 
-        # A typo or an encrypted file would otherwise look like a removal.
+        # If a file with a typo, or an encrypted file, may still declare the unit, fail instead of assuming a removal.
         unreadable = next(self._unreadable_files.find(document, lineage), None)
         if unreadable is not None:
             raise self._unreadable_error(unit.name, unreadable)
 
         recorded_policy = policy_of(document.resolved_spec)
         newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
-        # If one branch says Retain and another Teardown, Retain wins. The exception is a branch that had the Retain
-        # when they forked, and has therefore changed it on purpose.
+        # If the unit has Retain on `feature` and Teardown on `main`, Retain wins. But if the unit already had Retain
+        # where the branches forked, `main` has dropped the Retain on purpose, and Teardown wins.
         has_dropped_retain = partial(self._history.has_inherited_retain, unit)
         policy = decide_policy(
             newest=newest_policies,
             recorded=[(document.source_commit, recorded_policy)],
             teardown_supersedes=has_dropped_retain,
         )
-        # A Retain under the unit's former name overrides that result.
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN
         if policy is not None:
             return policy
-        # There is no policy if the newest declaration does not render. It may have been meant to say Retain.
+        # The newest declaration is invalid, and its author may have meant Retain, so do not risk a teardown.
         if self._supports_teardown(document):
             raise self._invalid_declaration_error(unit.name, lineage)
         return recorded_policy
@@ -112,40 +111,40 @@ class RemovalEvidence:
     def _is_retained_under_former_name(self, document: DesiredUnit) -> bool:
         """Return whether a reverted rename has restored the unit's former name with Retain.
 
-        Raises if such a declaration is unreadable. For example, this environment has deployed only the first commit:
+        For example, the environment has deployed only commit 1, so its state has `db`, but the Retain is on `old`:
 
-            rename   renames `old` to `db`
-            revert   renames it back, and gives `old` Retain
-            removal  deletes `old`
+            1  renames `old` to `db`
+            2  renames `db` back to `old`, and adds Retain
+            3  deletes `old`
         """
         unit = document.unit
         for former_name in former_names(document):
             for commit, declaration in self._restored_declarations(document, former_name):
-                # The file that declared `old` may since have become invalid or encrypted.
+                # If the file that declared `old` is now invalid or encrypted, fail, because it may still declare `old`.
                 unreadable = self._files.unreadable(declaration.file, before=self._files_at(commit))
                 if unreadable is not None:
                     raise self._unreadable_error(unit.name, unreadable)
                 if declaration.policy is DeletionPolicy.RETAIN:
                     return True
-            # A Git filter, such as git-crypt, may hide a declaration with the former name.
+            # Also fail if a file that a Git filter encodes, as git-crypt does, mentions `old` and so may declare it.
             filtered = next(self._files.decoded_files_mentioning(unit.kind, former_name), None)
             if filtered is not None:
                 raise self._unreadable_error(unit.name, filtered)
         return False
 
     def _restored_declarations(self, document: DesiredUnit, name: str) -> Iterator[tuple[str, Declaration]]:
-        """Yield the commits that rename `db` (`document`) back to `old` (`name`), each with its declaration."""
-        former = replace(document.unit, name=name)
-        lineage = self._history.lineage(former, self._commit) or Lineage()
+        """Yield the last declarations of a unit's former `name` that follow a reverted rename, with their commits."""
+        under_former_name = replace(document.unit, name=name)
+        lineage = self._history.lineage(under_former_name, self._commit) or Lineage()
         for commit, declaration in lineage.newest.items():
-            # The search follows renames. If it has only led to a commit that still declares `db`, nothing was reverted.
+            # The search for `old` follows renames. If it ends in a commit that still has `db`, nothing was reverted.
             has_followed_rename = declaration.name != name
             if has_followed_rename and self._declares(commit, document.unit):
                 continue
-            # If `db` was deployed next to a new unit with the found name, the declaration belongs to that unit.
+            # If the deployed commit of `db` also has a unit with either name, the declaration is that other unit's.
             if self._was_deployed_next_to(document, name) or self._was_deployed_next_to(document, declaration.name):
                 continue
-            # If the commit precedes the rename, it has the original `old`, whose Retain the rename may have removed.
+            # If the declaration is an ancestor of the deployed `db`, skip it, because the policy of `db` is newer.
             if self._history.merge_base(document.source_commit, commit) == commit:
                 continue
             yield commit, declaration

@@ -1,11 +1,12 @@
-"""Find what protects a unit from `nyl teardown`, which deploys no commit of its own.
-
-    Retain                   stops `nyl teardown --all`
-    a twin that stays        stops `nyl teardown --all`; a *twin* is another script with the same resources
-    a Terragrunt exclusion   stops any teardown
+"""Find what protects a unit from `nyl teardown`.
 
 Suppose that `main` has just given `db` Retain, and a person runs `nyl teardown --all` in an outdated checkout. `db`
-must survive, so the search reads the *source commit*, which a reconcile would use, and the newer tip of its branch.
+must survive, although neither nyl's state nor the checkout has the Retain. A teardown deploys no commit, so nyl reads
+the source commit that a reconcile would use, and any newer tip of that commit's branch. There are three protections:
+
+* Retain stops `nyl teardown --all`.
+* A script's *twin* also stops that command if the twin stays. A twin is another script with the same resources.
+* A Terragrunt *exclusion*, such as an `exclude` block, stops any teardown.
 """
 
 from collections.abc import Collection
@@ -33,12 +34,10 @@ from nyl.state.model.documents import DesiredUnit
 
 
 class _SelectedSource(Struct, frozen=True):
-    """The source commit that a reconcile would use."""
-
     commit: str | None
-    """None if the environment has none, as before its first promotion or after its branch was deleted."""
+    """None if there is no source commit, as before the first promotion or after the branch was deleted."""
     is_deployable: bool
-    """Whether a reconcile may run from it. That is false, for example, for an unmerged branch."""
+    """Whether a reconcile may deploy the commit. It may not if the commit is on an unmerged branch, for example."""
 
 
 def record_protected_units(
@@ -46,8 +45,8 @@ def record_protected_units(
 ) -> None:
     """Record the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
 
-    `override` is the value of --source. Each unit's deletion policy goes into `kinds.policies`, where it overrides the
-    policy in the state. Each script's twin that stays goes into `ledger.look_alikes`.
+    `override` is the value of --source. There are two results. `kinds.policies` gets each unit's deletion policy, which
+    then applies instead of the policy in nyl's state. `ledger.look_alikes` gets the twin of each protected script.
     """
     documents = [each for each in ledger.recorded.values() if can_change_policy(each) and kinds.tears_down(each)]
     if not documents:
@@ -62,12 +61,12 @@ def record_protected_units(
         unit = document.unit
         assert unit.uid is not None
         unit_policies = {policies[unit.name] for policies in policies_per_commit}
-        # A commit that is not deployable, such as an unmerged branch, cannot remove the recorded Retain.
+        # If the source commit is not deployable, it must not remove a Retain, so the policy in the state counts too.
         if not source.is_deployable:
             unit_policies.add(policy_of(document.resolved_spec))
         if unit.name in retained or DeletionPolicy.RETAIN in unit_policies:
             kinds.policies[unit.uid] = DeletionPolicy.RETAIN
-        elif unit_policies:  # it is empty if no commit is available
+        elif unit_policies:  # If no commit could be read, the policy in the state still applies.
             kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
     ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
 
@@ -78,7 +77,7 @@ def _retained_outside_source(
     """Return the units with a Retain that the source commit never had."""
     # 1. The checkout is ahead of the source commit, and has added the Retain.
     retained = set(retained_in_checkout(workspace, environment, source, documents))
-    # 2. The deployed hotfix branched off before `db` was added, so only other deployable branches can have its Retain.
+    # 2. A deployed hotfix branched off before `db` was added, so look for the Retain on every deployable branch.
     missing_from_hotfix = [document.unit for document in documents if spared_since(document)]
     if not missing_from_hotfix:
         return retained
@@ -96,7 +95,7 @@ def _commits_for_teardown_all(
 ) -> list[str]:
     """Return the commits in which a Retain stops `nyl teardown --all`."""
     commits = _if_available(remote, source.commit)
-    # An outdated checkout lacks a Retain that was merged since, but --source asks for exactly one commit.
+    # Add the branch's newer tips, which may have a new Retain, unless --source asks for one specific commit.
     follows_branch = source.is_deployable and not override
     if commits and follows_branch:
         commits += _newer_branch_tips(remote, environment, ledger, commits[0])
@@ -104,14 +103,14 @@ def _commits_for_teardown_all(
     deployed = deployed_commit(ledger)
     if not deployed or deployed == source.commit or not remote.has_commit(deployed):
         return commits
-    # The deployed commit may have a Retain. Only a deployable descendant can have removed that on purpose.
+    # If a deployable commit descends from the deployed one, skip the deployed one, because its policies are outdated.
     if source.is_deployable and any(search_history(remote.refs, deployed, [tip]) for tip in commits):
         return commits
     return [*commits, deployed]
 
 
 def commits_for_exclusions(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits in which a Terragrunt exclusion, such as an `exclude` block, stops `nyl teardown`."""
+    """Return the commits in which a Terragrunt exclusion stops `nyl teardown`."""
     remote = SourceRemote(workspace)
     source = _selected_source(workspace, environment, ledger, None)
     commits = _if_available(remote, source.commit)
@@ -120,7 +119,8 @@ def commits_for_exclusions(workspace: Workspace, environment: Environment, ledge
     if head and head not in commits:
         commits.append(head)
     if commits and source.is_deployable:
-        # A newer tip replaces the source commit, since its files are more recent. A promoted commit has no tips.
+        # If the branch has newer tips, read only those, because their files are more recent. A promoted environment
+        # follows no branch, so it always keeps `commits`, including HEAD.
         return _newer_branch_tips(remote, environment, ledger, commits[0]) or commits
     # The source commit is missing or not deployable, so the commit of the last reconcile counts too.
     return commits + _if_available(remote, deployed_commit(ledger))
@@ -144,7 +144,7 @@ def _newer_branch_tips(remote: SourceRemote, environment: Environment, ledger: L
 def _selected_source(
     workspace: Workspace, environment: Environment, ledger: Ledger, override: str | None
 ) -> _SelectedSource:
-    """Select the source commit as a reconcile does. A teardown still needs an answer where a reconcile would fail."""
+    """Select the source commit as a reconcile does. Unlike a reconcile, accept a missing or undeployable one."""
     promotion_path = environment.source.promotion_path
     if override is None and promotion_path is not None:
         promotion = ledger.snapshot.promotions.get(promotion_path)
@@ -160,7 +160,7 @@ def _selected_source(
         return _SelectedSource(commit, is_deployable=True)
     if override:
         return _SelectedSource(override, is_deployable=False)
-    # If the environment follows `release`, a checkout of `main` cannot stand in for its source commit.
+    # If the environment follows a named branch or tag, do not fall back to HEAD, which may be on another branch.
     if environment.source.revision:
         return _SelectedSource(None, is_deployable=False)
     return _SelectedSource(workspace.head, is_deployable=False)

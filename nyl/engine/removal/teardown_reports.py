@@ -1,8 +1,10 @@
 """Build the report rows of removed units, for a run (`run_rows`) and for `nyl status` (`status_rows`).
 
-Suppose that a commit removes `db`, and a run lacks --allow-teardown. The `TeardownDecision` of `db` says so, and
-becomes a row with the verdict PENDING_TEARDOWN. The row's `stop` says why the unit does not proceed, and
-`stop.lifted_by` has the options with which a reconcile would continue, here --allow-teardown.
+Suppose that a commit removes `db`, and a run lacks --allow-teardown. The row of `db` has the verdict PENDING_TEARDOWN.
+Its `stop` explains why `db` waits, and `stop.lifted_by` has the options that a reconcile needs, here --allow-teardown.
+
+The facts come from `Deletions`. Its `record` has each removed unit's desired document and *decision*: whether the unit
+is torn down, retained or released, or why it waits. Its `outcome.ended` has the results of the teardowns that ran.
 """
 
 import shlex
@@ -26,8 +28,8 @@ from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Removed
 
-# A run's result for a unit whose teardown it did not start. Any other status means a pending or unfinished teardown.
-# `nyl teardown --all` gives PROTECTS_PRODUCERS to a unit with Retain that uses other units, and keeps its resources.
+# The verdict for each decision, if the run did not start the teardown. For other decisions, see `_unfinished_result`.
+# PROTECTS_PRODUCERS means that `nyl teardown --all` has kept a unit with Retain, and that this unit uses other units.
 _RESULTS_BY_STATUS = {
     TeardownStatus.FAILED: Result.FAILED,
     TeardownStatus.UNCERTAIN: Result.UNCERTAIN,
@@ -36,7 +38,7 @@ _RESULTS_BY_STATUS = {
     TeardownStatus.PROTECTS_PRODUCERS: Result.RETAINED,
     TeardownStatus.RELEASE: Result.RELEASED,
 }
-# The same for `nyl status`. That command releases nothing, so RELEASE is still pending.
+# The verdicts of `nyl status`. That command changes nothing, so a unit that is to be released is still pending.
 _STATES_BY_STATUS = {
     TeardownStatus.FAILED: UnitState.FAILED,
     TeardownStatus.UNCERTAIN: UnitState.UNCERTAIN,
@@ -54,11 +56,11 @@ NEVER_RAN = "it never ran, so only its state files are deleted"
 def run_rows(deletions: Deletions, unstarted: str) -> dict[str, UnitReport]:
     """Return each removed unit's result. `unstarted` explains why ready teardowns did not start."""
     rows = {name: _run_row(deletions, name, unstarted) for name in deletions.decided()}
-    # The units below have no `TeardownDecision`, because they have nothing to tear down.
+    # The remaining units have no decision, because this run has nothing of theirs to tear down.
     for name in deletions.left_undeployed():
         rows[name] = UnitReport(name, deletions.kind_of(name), Result.REMOVED, detail="it was not deployed")
-    for name in deletions.released_tombstones():
-        if not deletions.is_selected(name):  # A selected unit with that name has a row of its own.
+    for name in deletions.released_tombstones():  # A unit of another kind has taken the tombstone's name.
+        if not deletions.is_selected(name):  # If the environment selects the new unit, that unit gets the row.
             rows[name] = UnitReport(name, deletions.kind_of(name), Result.RELEASED)
     for name, document in deletions.tombstones_and_holds():
         is_held = document.lifecycle is LifecycleState.HELD
@@ -84,7 +86,7 @@ def _finished_row(deletions: Deletions, ended: Ended, decision: TeardownDecision
     row = finished_row(ended, ended.started.document.unit.kind, recovers=next_run_retries)
     if isinstance(ended.outcome, Removed):
         row = replace(row, detail=ended.error or ended.outcome.incomplete)
-    # The failed teardown destroyed nothing, so the next run may try again without `nyl recover` or any option.
+    # If the teardown failed before it destroyed anything, the next run may retry it without `nyl recover`.
     if row.stop is not None and ended.unit in deletions.failed_before_start:
         row = replace(row, retryable=True, stop=replace(row.stop, lifted_by=_NO_OPTIONS))
     return row
@@ -104,7 +106,7 @@ def _unstarted_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitR
     condition = observed.condition if observed else None
     if verdict is Result.FAILED and condition is not None:
         return replace(row, category=condition.category, retryable=condition.retryable)
-    # Exit as uncertain, not as awaiting approval, which would hide that an earlier attempt has unknown effects.
+    # If an uncertain unit also awaits approval, exit as uncertain, so that its unknown effects are not hidden.
     if status is TeardownStatus.UNAPPROVED and is_uncertain(observed):
         return replace(row, exit=Exit.UNCERTAIN)
     return row
@@ -115,7 +117,10 @@ def _unfinished_result(document: DesiredUnit) -> Result:
 
 
 def dead_run_rows(deletions: Deletions, owned: Set[str]) -> dict[str, UnitReport]:
-    """Return the imported results of the units outside `owned`. A run with --unit, which deletes none, shows these."""
+    """Return the rows of the removed units that a dead run changed. `owned` has the units that are still selected.
+
+    A run with --unit deletes no units, so it reports these rows instead of `run_rows`.
+    """
     changed_by_dead_runs = deletions.ledger.takeover.touched
     return {name: _dead_run_row(deletions, name) for name in sorted(changed_by_dead_runs - owned)}
 
@@ -127,7 +132,7 @@ def _dead_run_row(deletions: Deletions, name: str) -> UnitReport:
     has_imported_receipt = name in deletions.ledger.takeover.imported
     row = dead_run_row(name, deletions.kind_of(name), observed, fallback_verdict, has_new_receipt=has_imported_receipt)
     if document is None and row.verdict is not Result.IMPORTED:
-        row = replace(row, verdict=Result.REMOVED)  # `observed` may have a failure from before the teardown
+        row = replace(row, verdict=Result.REMOVED)  # Ignore any failure from before the teardown.
     return replace(row, run=deletions.run_of(name))
 
 
@@ -170,7 +175,7 @@ def _pending_row(deletions: Deletions, name: str) -> UnitReport:
 
 
 def _newly_leaving_row(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
-    """Report a unit that has left since the last run. It has no `leaving` entry if it only changed its kind."""
+    """Report a unit that has left since the last run. `leaving` is None if the unit only changed its kind."""
     observed = deletions.observed_of(name)
     condition = observed.condition if observed else None
     if condition is not None and is_uncertain(observed):
@@ -187,17 +192,17 @@ def _status_row(deletions: Deletions, name: str, verdict: UnitState, detail: str
     if row.stop is not None or observed is None:
         return row
     if observed.condition is not None and verdict is UnitState.UNCERTAIN:
-        # The decision does not stop the deletion, so the next reconcile continues it without `nyl recover`.
+        # The decision has no stop, so the next reconcile continues the deletion without `nyl recover`.
         return replace(row, stop=condition_stop(observed.condition, recovers=True))
     return replace(row, stop=_stop_of_waiting_teardown(observed))
 
 
 def _receipt_status(observed: ObservedUnit | None) -> str:
-    """Return the `receipt` field of `nyl status`. A removed unit has no new inputs that could outdate it."""
+    """Return the `receipt` field of `nyl status`. A removed unit's receipt is current, as its inputs are final."""
     return "none" if observed is None or observed.receipt is None else "current"
 
 
-# The parts that all rows share, including those of a plan
+# Shared by the rows of a run, of `nyl status` and of a plan
 
 
 def decided_row(deletions: Deletions, name: str, verdict: Result | Action | UnitState, detail: str) -> UnitReport:

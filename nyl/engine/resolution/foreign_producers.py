@@ -1,16 +1,16 @@
 """Look up a producer in another environment, even if it was renamed, moved or removed after the consumer's commit.
 
-Suppose that `prod/app` reads an output of `shared/net`. `prod` may deploy an older commit than `shared`, so its names
-may be outdated. Calling `ForeignProducers` with that address returns the receipt of `net`, or why `app` must wait:
+Suppose that `prod/app` reads an output of `shared/net`. `prod` may deploy an older commit than `shared`, so that
+address may be outdated. Calling a `ForeignProducers` with it returns the receipt of `net`, or why `app` must wait:
 
-1. Find the name that `shared` has today, and read its state.
-2. Find the name under which that state stores `net`.
-3. If there is none, follow `net` to the environment that it was moved to. Failing that, the commit that `shared`
-   deploys next shows whether `net` was removed or is not deployed yet.
-4. Return the receipt, if it may be read.
+1. Find the present name of `shared`, which is its name in the working tree, and read its state.
+2. Find the name under which that state stores `net`. A *lookup* (`RecordedNames`) wraps a `state` to match such names.
+3. If the state lacks `net` because it moved to another environment, read it there.
+4. If this command has also run `shared`, and `net` is not ready, return the reason, which is called an *obstacle*.
+5. If `net` was removed, say so. This needs the *next deployment*: the units that a reconcile of `shared` would deploy.
+6. Return the receipt, if it may be read.
 
-An `Unavailable` result is *lasting* if no reconcile of `shared` helps, as when `net` was removed. `moved` offers
-step 3 on its own, and `lost_value` explains an output that a returned receipt lacks.
+An `Unavailable` result is *lasting* if waiting for `shared` does not help, as when `net` was removed.
 """
 
 from collections.abc import Mapping
@@ -53,29 +53,30 @@ class ForeignProducers(Struct, dict=True):
 
     states: States
     environments: Mapping[str, Environment]
+    """The environments that the working tree declares."""
     preceding: Mapping[str, UpstreamOutcome]
-    """With `reconcile -e shared -e prod`, the outcome of `shared`: its `failure`, or each unready unit's `obstacle`."""
+    """The outcomes of the environments that this command ran earlier, such as `shared` in `-e shared -e prod`."""
     source: Source | None = None
     """The commit that the consumer deploys, and from which the producers' addresses come. The default is HEAD."""
-    _states_with_names: dict[str, RecordedNames | NylError] = {}
+    _lookups: dict[str, RecordedNames | NylError] = {}
     _next_deployments: dict[str, RenderedEnvironment | None] = {}
 
     def __call__(self, address: UnitAddress) -> ProducerReceipt | Unavailable:
         """Return the readable receipt of a unit in another environment."""
         environment = self._present_environment_name(address)
         outcome = self.preceding.get(environment, UpstreamOutcome())
-        # The state of a failed environment may lack the changes that this command should have deployed first.
+        # If `shared` has just failed, do not read its state, which may lack changes that the consumer needs.
         if outcome.failure is not None:
             return Unavailable(outcome.failure)
         if environment not in self.environments:
             return self._unknown_environment(address)
-        recorded = self._state_with_names(environment)
-        if isinstance(recorded, RecordedNames):
-            return self._find_in_state(environment, recorded, address, outcome)
-        # If this command has already said why `net` is not ready, that explains more than the unreadable state.
+        lookup = self._lookup(environment)
+        if isinstance(lookup, RecordedNames):
+            return self._find_in_state(environment, lookup, address, outcome)
+        # The state is unreadable. If `net` has an obstacle, report that instead, because it explains more.
         if obstacle := outcome.obstacle(address.unit):
             return Unavailable(obstacle, is_in_same_command=True)
-        return _unreadable_state(environment, recorded)
+        return _unreadable_state(environment, lookup)
 
     def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
         """Return a moved unit's present address and receipt, or None if no environment records the unit.
@@ -84,32 +85,32 @@ class ForeignProducers(Struct, dict=True):
         """
         destination_first = sorted(self.environments, key=lambda name: name != former.moved_to)
         for environment in destination_first:
-            recorded = self._state_with_names(environment)
-            if isinstance(recorded, NylError):
-                # An unreadable destination does not show that the unit is gone.
+            lookup = self._lookup(environment)
+            if isinstance(lookup, NylError):
+                # If the destination's state is unreadable, report that, because the unit is probably there.
                 if environment == former.moved_to:
-                    return UnitAddress(former.unit.name, environment), _unreadable_state(environment, recorded)
+                    return UnitAddress(former.unit.name, environment), _unreadable_state(environment, lookup)
                 continue
-            stored_name = recorded.name_of(former.unit.uid)
+            stored_name = lookup.name_of(former.unit.uid)
             if stored_name:
                 address = UnitAddress(stored_name, environment)
-                return address, self._read_receipt(recorded, address, stored_name)
+                return address, self._read_receipt(lookup, address, stored_name)
         return None
 
     def lost_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
-        """Explain why a value is gone for good, or return None. `producer` must be a receipt from this object."""
+        """Explain a value that a receipt from this object lacks, or return None if a reconcile may still add it."""
         address = UnitAddress(producer.provenance.unit, producer.provenance.environment)
         environment = self._present_environment_name(address)
-        recorded = self._state_with_names(environment)
+        lookup = self._lookup(environment)
         next_deployment = self._next_deployment(environment)
-        assert isinstance(recorded, RecordedNames)
-        document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
+        assert isinstance(lookup, RecordedNames)
+        document = next(each for each in lookup.state.desired.values() if each.unit.uid == producer.provenance.uid)
         if next_deployment is None:
             return None
         next_commit = next_deployment.source.commit
         # Only a new execution can add the value to the receipt, and a removed or unchanged unit is not due for one.
-        stays_as_it_is = self._has_left_for_good(document) or recorded.is_unchanged(document, next_commit)
-        if not stays_as_it_is:
+        will_not_run_again = self._has_left_for_good(document) or lookup.is_unchanged(document, next_commit)
+        if not will_not_run_again:
             return None
         provide_again = f"let {environment}/{document.unit.name} provide it again and run "
         fix = Sentence("deploy a commit that does not read it, or ", provide_again, command("reconcile", environment))
@@ -117,17 +118,17 @@ class ForeignProducers(Struct, dict=True):
 
     @cached_property
     def _source(self) -> Source:
-        """The consumer's source. Read its files from `commit`, and its history from `tip`."""
+        """The consumer's source. With --worktree, its `commit` has no parents, so the history is read from `tip`."""
         return self.source or Source(str(self.states.workspace.head))
 
     @cached_property
     def _environments_not_in_source(self) -> list[str]:
-        """The environments that are declared today, but not in the consumer's commit. They may be new or renamed."""
+        """The environments that the working tree has, and the consumer's commit lacks. They are new or renamed."""
         known = self.states.workspace.partial_project_at(self._source.commit).declared
         return sorted(self.environments.keys() - known.keys())
 
     def _present_environment_name(self, address: UnitAddress) -> str:
-        """Return today's name of a producer's environment, such as `platform` if `shared` was renamed to that.
+        """Return the present name of a producer's environment, such as `platform` if `shared` was renamed to that.
 
         If several environments were renamed from `shared`, take the one whose state was initialized first.
         """
@@ -136,9 +137,9 @@ class ForeignProducers(Struct, dict=True):
         for other in self._environments_not_in_source:
             if other == name:
                 continue
-            recorded = self._state_with_names(other)
-            if isinstance(recorded, RecordedNames) and name in recorded.environment_names:
-                renamed_states.append(recorded.state)
+            lookup = self._lookup(other)
+            if isinstance(lookup, RecordedNames) and name in lookup.environment_names:
+                renamed_states.append(lookup.state)
         if not renamed_states:
             return name
         oldest = min(renamed_states, key=lambda state: state.record.initialized_at)
@@ -149,10 +150,10 @@ class ForeignProducers(Struct, dict=True):
         name = address.environment or ""
         fix = Clauses(f"deploy a commit that does not use {address}, or declare {name} again")
         for other in self._environments_not_in_source:
-            error = self._state_with_names(other)
+            error = self._lookup(other)
             if not isinstance(error, NylError):
                 continue
-            # `other` may be the renamed environment, in which case the producer exists but cannot be read now.
+            # `other` may be `shared` under a new name, so report its error, unless `nyl state move` could fix it.
             if error.diagnostic.code not in _ERRORS_BEFORE_STATE_MOVE:
                 return _unreadable_state(other, error)
             move = command("state move", other, from_environment=name)
@@ -160,56 +161,55 @@ class ForeignProducers(Struct, dict=True):
         return Unavailable(f"Environment {name} was not found in the working tree", fix=fix, is_lasting=True)
 
     def _find_in_state(
-        self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
+        self, environment: str, lookup: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
     ) -> ProducerReceipt | Unavailable:
         """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
-        # Step 2. If a rename of `net` to `lan` is deployed, the state itself leads to `lan`. Otherwise `movedFrom` may.
-        deployed_name = recorded.find(address.unit, self._source)
-        stored_name = deployed_name or self._name_via_moved_from(recorded.state, address.unit)
-        document = recorded.state.desired.get(stored_name)
-        # Step 3.
-        if document is None and (moved := self._follow_move(recorded, address.unit)) is not None:
+        # If a rename of `net` to `lan` is deployed, the lookup finds `lan`. For other renames, search `movedFrom`.
+        name_from_lookup = lookup.find(address.unit, self._source)
+        stored_name = name_from_lookup or self._name_via_moved_from(lookup.state, address.unit)
+        document = lookup.state.desired.get(stored_name)
+        if document is None and (moved := self._follow_move(lookup, address.unit)) is not None:
             return moved
         obstacle = outcome.obstacle(stored_name)
-        if not deployed_name:  # While a rename is not deployed, the outcome may also use the consumer's name for it.
+        if not name_from_lookup:  # Until a rename is deployed, the obstacle may be under the consumer's name.
             obstacle = outcome.obstacle(address.unit) or obstacle
         if obstacle is not None:
-            # A removed unit is listed only because its teardown is pending. Its receipt may still be readable.
+            # Ignore a removed unit's obstacle, which is only its pending teardown. Its receipt may still be readable.
             is_removed = document is not None and self._has_left_for_good(document)
             if not is_removed:
                 return Unavailable(obstacle, is_in_same_command=True)
-        # The consumer of a removed unit must not be told to wait, because no receipt will come.
-        if document is None and self._was_removed(recorded, address.unit):
+        # If the producer was removed and has no record, the consumer must not wait, because no receipt will come.
+        if document is None and self._was_removed(lookup, address.unit):
             return _no_longer_exists(address, environment)
-        return self._read_receipt(recorded, address, stored_name)
+        return self._read_receipt(lookup, address, stored_name)
 
     def _name_via_moved_from(self, state: StateSnapshot, unit: str) -> str:
-        """Find a producer's stored name through the units that are deployed next. Without a match, return `unit`."""
+        """Derive a producer's stored name from `movedFrom` in the next deployment. Without a match, return `unit`."""
         if not state.desired:
             return unit
         next_deployment = self._next_deployment(state.environment)
         declared = next_deployment.rendering.units if next_deployment else {}
-        # 1. The consumer uses `net`, which is declared as `lan` with `movedFrom: net`.
+        # If the consumer uses `net`, and the next deployment declares `lan` with `movedFrom: net`, try `lan`.
         if unit not in declared:
             return next((name for name, each in declared.items() if unit in each.former_names), unit)
-        # 2. The consumer already uses `lan`, but the state has `net` until the rename is deployed.
+        # If the consumer already uses `lan`, but the rename is not deployed yet, return `net`.
         all_names = {unit, *declared[unit].former_names}
         undeclared = {name: document for name, document in state.desired.items() if name not in declared}
         if stored_names := all_names & undeclared.keys():
             return next(iter(stored_names))
-        # 3. The deployed rename was reverted, so the consumer uses `net` again. The state has `lan`, formerly `net`.
+        # If the rename was deployed and then reverted, the consumer uses `net` again, but the state still has `lan`.
         for name, document in undeclared.items():
             if all_names.intersection(former_names(document)):
                 return name
         return unit
 
-    def _follow_move(self, recorded: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
+    def _follow_move(self, lookup: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
         """Read a producer that was moved to another environment after the consumer's commit, or return None."""
         refs = SourceRemote(self.states.workspace).refs
-        for former in reversed(former_units(recorded.state)):
+        for former in reversed(former_units(lookup.state)):
             if former.moved_to is None or unit not in former.names:
                 continue
-            # A commit that contains the move would use the new address, so the old one must mean another unit.
+            # If the consumer's commit contains the move (the commit `removed_at`), the old address means another unit.
             with suppress(NylError):
                 if search_history(refs, former.removed_at, [self._source.tip]):
                     return None
@@ -220,32 +220,32 @@ class ForeignProducers(Struct, dict=True):
             return producer
         return None
 
-    def _was_removed(self, recorded: RecordedNames, unit: str) -> bool:
+    def _was_removed(self, lookup: RecordedNames, unit: str) -> bool:
         """Return whether a producer has no record because it was removed, rather than because it is not added yet."""
-        if recorded.state.environment_record is None:
+        if lookup.state.environment_record is None:
             return False
-        next_deployment = self._next_deployment(recorded.state.environment)
+        next_deployment = self._next_deployment(lookup.state.environment)
         if next_deployment is None:
             return False
         if any(unit in (each.name, *each.former_names) for each in next_deployment.rendering.units.values()):
             return False
-        # The commit that the producer's environment deploys next lacks the unit. If its merge base with the
-        # consumer's commit declares the unit, it was removed since.
+        # The next deployment lacks the unit. If the unit is declared where that commit and the consumer's commit
+        # forked, it has been removed since.
         with suppress(NylError):
             refs = SourceRemote(self.states.workspace).refs
             base = fetch_merge_base(refs, self._source.tip, next_deployment.source.commit)
-            return base is not None and unit in recorded.declared_at(base)
+            return base is not None and unit in lookup.declared_at(base)
         return False
 
     def _read_receipt(
-        self, recorded: RecordedNames, address: UnitAddress, stored_name: str
+        self, lookup: RecordedNames, address: UnitAddress, stored_name: str
     ) -> ProducerReceipt | Unavailable:
         """Return the receipt of the unit that the state calls `stored_name`, or why the consumer cannot read it."""
-        state = recorded.state
+        state = lookup.state
         document = state.desired.get(stored_name)
         if document is not None and document.lifecycle is LifecycleState.DELETING:
-            declared = recorded.declared_at(self._source.commit).get(address.unit)
-            # If the consumer's commit declares another kind under this name, it means the unit that replaces this one.
+            declared = lookup.declared_at(self._source.commit).get(address.unit)
+            # If the consumer's commit gives this name another kind, the consumer needs the new unit, so it must wait.
             if declared is not None and not _has_kind(declared, document):
                 return Unavailable(f"{address} is being deleted")
         read_artifact = artifact_reader(self.states.store(self.environments[state.environment]))
@@ -271,7 +271,7 @@ class ForeignProducers(Struct, dict=True):
 
     def _with_retest_options(self, producer: ProducerReceipt, document: DesiredUnit | None) -> ProducerReceipt:
         """Add how to repeat the producer's tests, so that a consumer that waits for an attestation can suggest it."""
-        if document is None or not producer.declared:  # It declares no attestations.
+        if document is None or not producer.declared:  # `declared` has the producer's attestations.
             return producer
         workspace = self.states.workspace
         with suppress(NylError):  # Reading a receipt must not depend on the producer's driver.
@@ -299,15 +299,15 @@ class ForeignProducers(Struct, dict=True):
             self._next_deployments[environment] = invocation.rendered.get(environment)
         return self._next_deployments[environment]
 
-    def _state_with_names(self, environment: str) -> RecordedNames | NylError:
-        """Return an environment's state with the names of its units, or the error from reading it."""
-        if environment not in self._states_with_names:
+    def _lookup(self, environment: str) -> RecordedNames | NylError:
+        """Return the lookup for an environment's state, or the error from reading that state."""
+        if environment not in self._lookups:
             try:
                 _, state = self.states.read(self.environments[environment])
-                self._states_with_names[environment] = RecordedNames(state, self.states.workspace)
+                self._lookups[environment] = RecordedNames(state, self.states.workspace)
             except NylError as error:
-                self._states_with_names[environment] = error
-        return self._states_with_names[environment]
+                self._lookups[environment] = error
+        return self._lookups[environment]
 
 
 def _has_kind(unit: RenderedUnit, document: DesiredUnit) -> bool:
@@ -328,13 +328,14 @@ def _no_longer_exists(address: UnitAddress, environment: str) -> Unavailable:
 
 
 def _fix_for_leaving_producer(address: UnitAddress, document: DesiredUnit, *, has_left: bool) -> str:
-    """Return the fix for a producer that is torn down, or that was removed before its last execution succeeded."""
+    """Return the fix for a producer without a readable receipt that was removed (`has_left`) or is torn down."""
     unit = document.unit
     is_teardown_only_requested = is_requested_or_started(document) and not is_in_progress(document)
     if is_teardown_only_requested:
         return Sentence("withdraw the request for its teardown with ", abandon_command(unit))
     if has_left:
         return _fix_for_removed_producer(address, UnitAddress(unit.name, unit.environment))
+    # The teardown has started, but the unit is still declared, so it is created again afterwards.
     return Sentence("run ", command("reconcile", unit.environment), f" until it has created {unit.name} again")
 
 

@@ -1,19 +1,19 @@
 """Decide what a hotfix or a rollback changes, by comparing its source commit with a commit in nyl's state.
 
-Suppose that `main` added a unit after a hotfix branched off. The hotfix lacks that unit, but did not remove it, so it
-must not tear it down. Likewise, it must not run its older version of a migration with `forwardOnly: true`, unless it
-changed that migration. Any other unit runs as the source commit declares it.
+Suppose that `main` added `db` after a hotfix branched off. The hotfix lacks `db` but did not remove it, so deploying
+the hotfix must not tear `db` down. The hotfix may also have an older version of a migration with `forwardOnly: true`.
+That migration must not run, unless the hotfix changed it. Any other unit runs as the hotfix declares it.
 
-`Forks` answers such questions. It first relates the source commit to the *recorded* commit, which the state refers to:
+`Forks` answers such questions. It first compares the source commit with a *recorded* commit from nyl's state:
 
 | `Relation` | The source commit | Example |
 | --- | --- | --- |
 | CONTAINS | Is the recorded commit, or descends from it | An ordinary deployment |
-| OLDER | Is an ancestor of it | A rollback |
-| DIVERGED | Has its own *side* of the history since their merge base | A hotfix |
+| OLDER | Is an ancestor of the recorded commit | A rollback |
+| DIVERGED | Is on another branch. Each *side* has its own commits since the merge base | A hotfix |
 | UNKNOWN | Cannot be compared, because the history is unavailable | After a force push |
 
-If they have diverged, only the changes on the source's side count as intended. To find them, nyl compares a unit's
+If the commits have diverged, only the changes on the source's side are intended. To find those, nyl compares a unit's
 spec and files (a `UnitVersion`) in the source commit with those in the merge base.
 """
 
@@ -56,8 +56,7 @@ class Forks:
         self._store = store
         self._ledger = ledger
         self._source_commit = source.commit
-        # --worktree deploys a commit without parents. Its history is that of the commit that was checked out. In a
-        # repository without commits, there is no history, and this is None.
+        # A --worktree commit has no parents, so use the checked-out commit's history. An empty repository gives None.
         self._tip_for_history = source.snapshot.base if source.snapshot else source.commit
         self._versions = UnitVersions(workspace, prepared.name, environment_names(ledger.snapshot.record))
         self._fork = cache(self._find_fork)
@@ -66,7 +65,7 @@ class Forks:
         """Return whether a unit is older in the source than in a recorded commit, or None if that is unknown.
 
         In a rollback, the answer is yes even for an unchanged unit, so that a unit with `forwardOnly: true` is skipped.
-        In a hotfix, it is yes if the hotfix left the unit alone and lacks changes that the recorded side made to it.
+        In a hotfix, the answer is yes if only the recorded side has changed the unit, and the hotfix lacks that change.
         """
         fork = self._fork(recorded)
         if fork.relation is Relation.UNKNOWN:
@@ -91,7 +90,7 @@ class Forks:
     def removes(self, document: DesiredUnit, recorded: str) -> bool:
         """Return whether the source commit removes a unit that an earlier run kept because of `keeps`.
 
-        It does if it contains `recorded`, which declared the unit, or if it has diverged and its side removed the unit.
+        `recorded` declares the unit. The answer is yes if the source descends from it, or if a hotfix removed the unit.
         """
         fork = self._fork(recorded)
         return removes_spared_unit(fork.relation, partial(self._source_removed, document, fork.bases))
@@ -101,7 +100,7 @@ class Forks:
 
         Suppose that `main` removed `db`. A hotfix that branched off earlier still declares `db`, but has not added it.
         """
-        fork = self._fork(former.removed_at)  # the source commit that removed it
+        fork = self._fork(former.removed_at)  # `removed_at` is the commit that removed the unit.
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
         return self._source_added_or_removed(former.unit, former.names, fork.bases)
@@ -128,12 +127,12 @@ class Forks:
         return _Fork(Relation.UNKNOWN)
 
     def _fetch_and_compare(self, source: str, recorded: str) -> _Fork:
-        remote = SourceRemote(self._workspace).refs
-        # This searches all branches and tags, and no further `refs`. It returns None if the history is unavailable.
-        source_precedes = partial(precedes, self._workspace.repository, remote, source, refs=())
+        remote_refs = SourceRemote(self._workspace).refs
+        # `precedes` always searches all branches and tags. It returns None if the history is unavailable.
+        source_precedes = partial(precedes, self._workspace.repository, remote_refs, source, refs=())
         is_source_older = source_precedes(recorded)
-        # If --worktree made `recorded` on top of `a1`, compare `a1` instead. A shallow clone may need a fetch to see
-        # that. This step comes second, because the search above usually makes that fetch unnecessary.
+        # If `recorded` is from --worktree, compare again with the commit that was checked out. A shallow clone may need
+        # a fetch to find that out. This check comes second, because the search above usually saves that fetch.
         checked_out = self._store.access.base_commit(recorded, fetch=True)
         if checked_out != recorded:
             recorded = checked_out
@@ -142,16 +141,16 @@ class Forks:
             return _Fork(Relation.UNKNOWN)
         if is_source_older:
             return _Fork(Relation.OLDER)
-        if search_history(remote, recorded, tips=[source]):
+        if search_history(remote_refs, recorded, tips=[source]):
             return _Fork(Relation.CONTAINS)
         self._fetch_files(recorded)
-        return _Fork(Relation.DIVERGED, combined_merge_bases(remote, recorded, source))
+        return _Fork(Relation.DIVERGED, combined_merge_bases(remote_refs, recorded, source))
 
     def _fetch_files(self, commit: str) -> None:
         SourceRemote(self._workspace).has_commit(commit)  # This fetches the commit if it is missing.
 
     def _is_older_in_hotfix(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
-        if not bases:  # There is no merge base to compare with, so the unit counts as changed by the hotfix.
+        if not bases:  # Without a merge base to compare with, assume that the hotfix has changed the unit.
             return False
         base_versions = [self._version_at(unit, base) for base in bases]
         if has_own_change(self._versions.version(unit, self._source_commit), base_versions):
@@ -161,11 +160,11 @@ class Forks:
     def _lacks_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
         """Return whether the source lacks a change that was made to a unit between `base` and `recorded`.
 
-        Contents are compared, because after a squash merge, the source has the changes without their commits.
+        If the recorded branch was squash-merged, the source has its changes but not its commits, so compare contents.
         """
         versions = self._versions
-        # If the recorded unit cannot be read, nothing shows that the source has its changes. For example, a commit from
-        # --worktree may exist only in the state repository.
+        # If the recorded commit or its unit cannot be read, assume that the source lacks a change. For example, a
+        # commit from --worktree may exist only in the state repository.
         if self._workspace.objects.resolve(recorded) is None:
             return True
         recorded_name = self._name_at(unit, recorded)
@@ -176,7 +175,7 @@ class Forks:
         def lacks_changes_to(content_at: Callable[[str], UnitVersion]) -> bool:
             return bool(missing_changes(content_at(base), content_at(recorded), other=content_at(self._source_commit)))
 
-        # If a unit has undeclared inputs, such as a `fingerprint` command, compare all files, because it may read any.
+        # If a unit may read any file, as with a `fingerprint` command, compare all files.
         if any(versions.has_undeclared_inputs(each, recorded) for each in unit_and_producers):
             return lacks_changes_to(versions.whole_tree)
         if lacks_changes_to(partial(self._version_at, unit)):

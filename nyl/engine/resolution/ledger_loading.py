@@ -1,13 +1,13 @@
 """Load the results of dead runs into the next run's ledger.
 
 Suppose that a run is killed after it has deployed `db`. The receipt is on its run ref, but not in the state, so the
-next run must import it or would deploy `db` again. The inputs of `db` may have changed since. The receipt therefore
-waits in `ledger.takeover`, with the other results to import, until the run has computed the current execution key.
+next run must import it or would deploy `db` again. That run first checks whether the inputs of `db` have changed. Until
+it has computed the execution key, the receipt waits in `ledger.takeover`, which contains the results to import.
 
 A unit can have three names. The dead run called it `sql`, the state has since renamed it to `db`, and the source commit
-renames it to `postgres`. Its results are first translated to the *stored* name, `db`, and then to the *new* one.
+renames it to `postgres`. Its results are first translated to the *stored* name `db`, and then to the *new* name.
 
-A `RunRef` has facts about the run (`record`), and by unit, its start records (`desired`) and results (`checkpoints`).
+A `RunRef` has facts about the run (`record`), each unit's start record (`desired`), and the results (`checkpoints`).
 """
 
 from collections.abc import Mapping
@@ -41,10 +41,10 @@ def load_ledger(
 ) -> Ledger:
     """Return a ledger with the results of dead runs, and with the renames that `units` declare in `movedFrom`.
 
-    `history` finds further renames in the source's history. Raises NYL-RUN-FOREIGN for a dead run of another state, and
-    NYL-MOVE-INVALID for an invalid rename. With `skips_invalid_renames`, all renames are ignored instead.
+    `history` finds further renames in the source's history. Raises NYL-RUN-FOREIGN for a dead run of another state.
+    If a rename is invalid, raises NYL-MOVE-INVALID, or with `skips_invalid_renames`, ignores all renames.
     """
-    # The next transition commit must record each `nyl lease break`, even if the broken run has no results.
+    # The takeover also carries each `nyl lease break` to the next transition commit, even if no run has results.
     breaks = unrecorded_breaks(snapshot.lease, snapshot.runs)
     runs = _runs_to_import(store, snapshot, now)
     rendered = {name: unit.rendered for name, unit in units.items()}
@@ -56,8 +56,8 @@ def load_ledger(
             raise
         renames = {}
     ledger = replace(ledger_of(store, snapshot), renames=renames)
-    ledger = ledger.overlay(snapshot)  # `ledger.snapshot` now has the new names.
-    # `nyl hold` sends its hold to the run that has the lease, and that run may have died before recording it.
+    ledger = ledger.overlay(snapshot)  # This applies the renames, so `ledger.snapshot` has the new names.
+    # During a run, `nyl hold` asks that run to record the hold. Keep the holds that a dead run did not record.
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):
         return ledger
@@ -80,7 +80,7 @@ def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) ->
         store.check_own(snapshot, ref)  # The results of another state's run describe other resources.
     oldest_first = {}
     for run in sort_runs(dead):
-        # If the run is older than the state, it belongs to a preview that was removed and then created again.
+        # If the state was initialized after the run, the run's preview was removed and has since been created again.
         is_of_removed_preview = predates(dead[run].record, snapshot.record)
         oldest_first[run] = _as_interrupted(dead[run], snapshot) if is_of_removed_preview else dead[run]
     return with_stored_names(oldest_first, snapshot)
@@ -89,16 +89,16 @@ def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) ->
 def _as_interrupted(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
     """Drop the results of a removed preview's run, so that the units that it executed count as uncertain.
 
-    The removal may have deleted their resources, or the run may have created them afterwards.
+    The units' resources may or may not exist, because the preview may have been removed before or after they ran.
     """
-    # Skip a unit that the new preview already records, and a teardown, which has created nothing.
+    # Skip the units that the new preview already records. Also skip teardowns, because they create no resources.
     start_records = {
         name: document
         for name, document in ref.desired.items()
         if name not in snapshot.desired and not document.deletion
     }
     executing = {name: document.execution_key for name, document in start_records.items()}
-    # The commit of the state that the run read, and its approvals, belong to the removed preview.
+    # Clear the state commit that the run read (`read_observed`) and its approvals, which refer to the removed preview.
     record = replace(ref.record, executing=executing, read_observed=None, approvals={})
     return RunRef(ref.commit, record, start_records)
 
@@ -106,7 +106,7 @@ def _as_interrupted(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
 def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset[str]:
     units = ref.checkpoints.keys() | ref.record.executing.keys()
     commit_read_by_run = ref.record.read_observed
-    if commit_read_by_run is None:  # Without that commit of the state, any result may be newer.
+    if commit_read_by_run is None:  # If it is unknown which state the run read, any stored result may be newer.
         return frozenset(units & snapshot.observed.keys())
     return frozenset(units & store.results_since(snapshot, commit_read_by_run, [ref]))
 
@@ -116,7 +116,7 @@ def import_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> Non
     # A teardown or an interrupted execution, for example, needs no key.
     for name in ledger.takeover.importable_without_key:
         ledger.import_result(name, key=None)
-    # The other results need a key. There will be none if the unit is not among `units`, or has changed its kind.
+    # The other results wait for a key. If a unit is not in `units` or has another kind now, no key will come.
     for name in ledger.takeover.pending:
         unit = units.get(name)
         started_kind = ledger.takeover.started_kind(name)

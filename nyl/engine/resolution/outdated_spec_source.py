@@ -1,8 +1,9 @@
-"""Stop a late job whose checkout has an outdated `spec.source`.
+"""Stop a late CI job whose checkout has an outdated `spec.source`.
 
 An Environment can *pin* the commit to deploy, with `spec.source.commit` or with a promotion path. Suppose that commit 1
-on `main` pins `v5`, and commit 2 rolls back by pinning `v4`. The late job of commit 1 would deploy `v5` again. That
-looks like an upgrade from `v4`, so `check_spec_source` reads `spec.source` at the tip of `main` too.
+on `main` pins `v5`, and commit 2 rolls back by pinning `v4`. If the job of commit 1 runs last, it would deploy `v5`
+again, which looks like an ordinary upgrade from `v4`. `check_spec_source` therefore also reads `spec.source` at the tip
+of `main`. It stops the job, because that newer `spec.source` pins the deployed commit.
 """
 
 from collections.abc import Iterator, Mapping
@@ -21,11 +22,11 @@ from nyl.project.resources import EnvironmentSource
 def check_spec_source(spec_source: "SpecSourceHistory", comparison: SourceComparison) -> Diagnostic | None:
     """Raise NYL-SOURCE-SUPERSEDED if a branch has a newer `spec.source`, and the job would undo its deployment.
 
-    `comparison` has the job's source `commit` (`v5`) and the `deployed` one (`v4`). Returns a warning if the deployed
-    commit's history is needed, but is unavailable.
+    `comparison.commit` is the job's source commit (`v5`), and `comparison.deployed.commit` is the deployed one (`v4`).
+    If the check needs the deployed commit's history and cannot fetch it, a warning is returned.
     """
     deployed = comparison.deployed
-    # Searching the branches may fetch, so most runs skip it.
+    # Searching the branches may need a fetch, so skip the search if the job cannot undo anything.
     if deployed.commit == comparison.commit or not _may_undo_newer_spec_source(spec_source, comparison):
         return None
     warning = None
@@ -33,7 +34,8 @@ def check_spec_source(spec_source: "SpecSourceHistory", comparison: SourceCompar
         if newer_pin == deployed.commit:
             raise _outdated_error(comparison, ref, tip, deployed.commit)
         ancestry = comparison.ancestry  # This fetches the deployed commit's history.
-        deployed_base = ancestry.commit  # the deployed commit, or after --worktree, the one that was checked out
+        deployed_base = ancestry.commit  # If --worktree made the deployed commit, this is the checked-out commit.
+        # Also stop if the job would go back to an ancestor of the deployed commit, whatever the branch pins now.
         if ancestry.is_source_older or newer_pin == deployed_base:
             raise _outdated_error(comparison, ref, tip, deployed_base)
         if ancestry.is_unavailable:
@@ -42,13 +44,13 @@ def check_spec_source(spec_source: "SpecSourceHistory", comparison: SourceCompar
 
 
 def _may_undo_newer_spec_source(spec_source: "SpecSourceHistory", comparison: SourceComparison) -> bool:
-    # If the checkout pins a commit, a newer pin may have gone in either direction, as from `v5` to `v4`.
+    # If the checkout pins a commit, even an upgrade may undo a newer pin, as with `v5` and `v4` above.
     if spec_source.declared.commit:
         return True
-    # If it follows a branch or tag that lacks the deployed commit, a newer `spec.source` may follow another one.
+    # If `spec.source.revision` lacks the deployed commit, a newer `spec.source` may have changed the revision.
     if spec_source.declared.revision and not comparison.contains_deployed:
         return True
-    # The default branch may have pinned the deployed commit since. This checkout lacks the pin, and would undo it.
+    # If the default branch now pins the deployed commit, a checkout without that pin would replace the commit.
     return spec_source.is_pinned_upstream(comparison.deployed.commit)
 
 
@@ -71,9 +73,9 @@ class SpecSourceHistory(Struct, frozen=True):
     def newer_on_branches(self, as_of: str | None) -> Iterator[tuple[str, str, str | None]]:
         """Yield `(ref, tip, pinned commit or None)` for each branch whose `spec.source` is newer than the checkout's.
 
-        The default branch is searched first, and then the checkout's branch. The search ends at a tip that is checked
-        out, because the checkout is then up to date. `as_of` is the commit of nyl's state that the job has read. A tip
-        that was fetched before that read is fetched again.
+        The default branch is searched first, and then the checkout's branch. If a tip is the checked-out commit, the
+        search ends, because the checkout is up to date. `as_of` is the commit of nyl's state that the job has read.
+        Tips that were fetched before that read are fetched again.
         """
         head = self.workspace.head
         if head is None:
@@ -82,13 +84,13 @@ class SpecSourceHistory(Struct, frozen=True):
             for tip in self.remote.current_tips(ref, as_of=as_of):
                 if tip == head:
                     return
-                newer = self._declared_at(tip)
-                if newer is None or newer == self.declared:
+                at_tip = self._declared_at(tip)
+                if at_tip is None or at_tip == self.declared:
                     continue
-                # If the checkout has left the field alone since the merge base, the difference is the branch's edit.
+                # The tip's value is the newer one if the checkout still has the value from the merge base.
                 base = fetch_merge_base(self.remote.refs, head, tip) or head
                 if self._declared_at(base) == self.declared:
-                    yield ref, tip, self._pinned_commit(newer)
+                    yield ref, tip, self._pinned_commit(at_tip)
 
     def is_pinned_upstream(self, commit: str) -> bool:
         """Return whether the default branch pins a commit, as far as that is known without a fetch."""

@@ -3,11 +3,11 @@
 Suppose that a run deploys `db`, and then cannot reach the remote. It writes a copy of its run ref, a *saved run*, to
 the clone and to a file. When that copy is pushed later, there are two cases:
 
-* The run is not imported yet. Its run ref gets the missing results, and the next run imports them.
-* The run was imported without the result, which made `db` uncertain. The *late result* is pushed as a finished run.
-  While `db` is uncertain, the next run only keeps it as *evidence*, from which `nyl recover --accept` can adopt it.
+* If no other run has imported the run yet, its run ref gets the missing results, and the next run imports them.
+* Otherwise, the import found no result and made `db` uncertain. The *late result* is pushed as a finished run.
+  While `db` is uncertain, the next run only keeps that result as *evidence*, which `nyl recover --accept` can adopt.
 
-A `RunRef` has facts about the run (`record`), and by unit, its start records (`desired`) and results (`checkpoints`).
+A `RunRef` has facts about the run (`record`), each unit's start record (`desired`), and the results (`checkpoints`).
 """
 
 from typing import TYPE_CHECKING
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 _TRIES = 5
-"""Push attempts while the lease or the run ref keeps moving."""
+"""How often to try a push while other commands keep changing the lease or the run ref."""
 
 
 def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identity) -> None:
@@ -43,7 +43,7 @@ def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identit
         if _wrong_state_error(store, saved, snapshot) is not None:
             continue
         has_ended = _push_saved_run(store, saved, snapshot, identity)
-        # A run that is still alive may save more results in its copy.
+        # Delete the copy only if its run has ended, because a live run may save more results in it.
         if has_ended:
             copies.discard(saved.run.record.run)
 
@@ -114,7 +114,7 @@ def _push_with_retries(
         run_update = updates[0]
         if remote_ref is not None and remote_ref.commit == run_update.new:
             return snapshot
-        # If a ref moved, the push only lost a race. Otherwise the remote refused it.
+        # If a ref moved, the push only lost a race. Otherwise the remote refused it, and repeated refusals raise.
         has_ref_moved = snapshot.lease_commit != before_push.lease_commit or remote_ref != before_push.runs.get(run)
         consecutive_refusals = 0 if has_ref_moved else consecutive_refusals + 1
         access.check_refusals(consecutive_refusals, result)
@@ -130,7 +130,7 @@ def _prepare_push(
     """
     run = saved_ref.record.run
     remote_ref = snapshot.runs.get(run)
-    # An import first lists the run in the lease, and then deletes its run ref. If either has happened, it is imported.
+    # The run is already imported if its run ref is deleted, or if the lease lists it as recorded in the state.
     if remote_ref is None or run in recorded_runs(snapshot.lease, {run: remote_ref.commit}):
         new_ref = _late_results(store, saved_ref, snapshot)
     else:
@@ -162,13 +162,13 @@ def _prepare_push(
 def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot) -> RunRef | None:
     """For a run that was already imported, return a run ref with the saved results that the state needs, or None.
 
-    Other results are dropped, so that an old file cannot bring back a unit that was removed since.
+    The other results are dropped, so that an old saved run cannot bring back a unit that was removed since.
     """
     run = saved_ref.record.run
-    commit_read_by_run = saved_ref.record.read_observed  # a commit of the observed state
+    state_read_by_run = saved_ref.record.read_observed  # a commit of nyl's observed state
     saved_ref = with_stored_names({run: saved_ref}, snapshot)[run]  # a unit may have been renamed since
     # If the commit is unknown, any unit's observed document may have changed since.
-    changed = store.changed_since(snapshot, commit_read_by_run) if commit_read_by_run else snapshot.observed.keys()
+    changed = store.changed_since(snapshot, state_read_by_run) if state_read_by_run else snapshot.observed.keys()
     checkpoints = {
         unit: checkpoint
         for unit, checkpoint in saved_ref.checkpoints.items()
@@ -191,16 +191,17 @@ def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, 
         return False
     run = saved_ref.record.run
     saved_result = saved_ref.checkpoints[unit].observed
-    # The import made `db` uncertain, which changed its document. The result is needed while `db` is still uncertain.
+    # If the observed document of `db` has changed since the run read it, the import has usually made `db` uncertain.
+    # The result is needed only while `db` is still uncertain.
     if changed_since_run:
         return _is_uncertain_about(snapshot.observed.get(unit), saved_result, run, start_record.execution_key)
-    # If the document is again as the run read it, as after `nyl recover --retry`, only a success with the inputs that
-    # are desired now is of use.
+    # Otherwise, `db` is as it was before the run, for example because `nyl recover --retry` has cleared the condition.
+    # The result is then needed only if it is a success, and its inputs are still the desired ones.
     return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
 
 
 def _is_uncertain_about(observed: ObservedUnit | None, saved_result: ObservedUnit, run: str, key: str | None) -> bool:
-    """Return whether `observed` lacks a run's result, and is uncertain about its execution or one with the same key."""
+    """Return whether a unit lacks the saved result, and is uncertain because of `run` or an execution with `key`."""
     if observed is None or observed.condition is None or observed.condition.state is not ConditionState.UNCERTAIN:
         return False
     condition = observed.condition
@@ -215,11 +216,11 @@ def _has_receipt_of(observed: ObservedUnit, run: str) -> bool:
 
 def _merged_with_remote(saved_ref: RunRef, remote_ref: RunRef) -> RunRef | None:
     """Combine a saved run with its run ref, which is not imported yet. Return None if the saved run adds nothing."""
-    # A finished run's copy has all results. It only lacks any `nyl lease break` that was noted on the remote ref.
+    # A finished run's copy has all results. Take only the records of `nyl lease break` from the remote ref.
     if saved_ref.record.state is RunState.FINISHED:
         return replace(saved_ref, record=replace(saved_ref.record, breaks=remote_ref.record.breaks))
     # The run may have continued after it saved this copy, so add only the results that the remote ref still waits for.
-    # If `db` finished, pushed its checkpoint and started again, skip it, because the copy may have the first result.
+    # If `db` is executing but also has a checkpoint, skip it. It has started again, and the copy's result may be older.
     missing = {
         unit: checkpoint
         for unit, checkpoint in saved_ref.checkpoints.items()

@@ -1,14 +1,18 @@
-"""Stop a source commit that would roll back the deployed commit, which it does not contain.
+"""Stop a run whose source commit would roll back the deployed commit by accident.
 
-Suppose that `main` has the commits 1 and 2, commit 2 is deployed, and a late job runs for commit 1. The source commit
-is then *behind* its branch and lacks a deployed commit of it, so `check_rollback` stops the job. Other cases depend on
-what the environment follows:
+Suppose that `main` has the commits 1 and 2, commit 2 is deployed, and a late job runs for commit 1. Commit 1 is
+*behind*, because it lacks the tip of its branch. It also lacks a deployed commit, so `check_rollback` stops the job.
 
-| The source commit is | A `spec.source.revision` | A protected checkout | Any checkout |
+Other cases depend on what the environment follows. That is the branch or tag in `spec.source.revision`, or else the
+checkout. The checkout must be on a protected branch, unless the environment sets `allowUnprotectedSource`.
+
+| The source commit is | Follows a revision | Follows a protected checkout | Follows any checkout |
 | --- | --- | --- | --- |
 | The tip of a rewritten branch | Runs | Runs | Runs |
-| The tip after a force push back to 1 | Runs | Stops, unless --source had selected 2 | Runs |
-| Commit 1 in a detached checkout | - | Stops | Stops only in CI |
+| The tip after a force push back to commit 1 | Runs | Stops, unless --source deployed commit 2 | Runs |
+| Commit 1 in a detached checkout | Does not apply | Stops | Stops only in CI |
+
+`comparison` has the source `commit` and the `deployed` one. Reading its `ancestry` fetches the deployed history.
 """
 
 from enum import Enum, StrEnum, auto
@@ -30,11 +34,9 @@ class Follows(Enum):
     """What selects an environment's source commit if the command line does not."""
 
     PROTECTED_CHECKOUT = auto()
-    """The checkout, whose commit must be on a protected branch: the default branch, unless `protectedRefs` is set."""
+    """The protected branches are those in `protectedRefs`, or else the default branch."""
     ANY_CHECKOUT = auto()
-    """The environment sets `allowUnprotectedSource`."""
     REVISION = auto()
-    """The branch or tag in `spec.source.revision`."""
 
 
 class Rollback(StrEnum):
@@ -57,7 +59,7 @@ def check_rollback(comparison: SourceComparison, revision: str | None) -> Diagno
 
 
 def _branch_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
-    """Reject a source commit that is behind its branch and lacks deployed commits of it."""
+    """Reject a source commit that is behind its branch, and lacks a commit of that branch that is deployed."""
     # A commit that is not behind is allowed, so that users can switch branches or rewrite history.
     if not branch.missing_tips:
         return None
@@ -73,13 +75,13 @@ def _protected_checkout_rollback(comparison: SourceComparison, branch: "_SourceB
     workspace = comparison.workspace
     is_offline_full_clone = workspace.is_local and not workspace.repository.is_shallow
     if comparison.ancestry.is_unavailable:
-        # A full clone would have the deployed commit if the source commit contained it. With --local, nyl cannot ask
-        # where that commit came from, so it assumes the same branch, unless --source may have selected it.
+        # A full clone that lacks the deployed commit shows that the source commit does not contain it. --local prevents
+        # a fetch, so assume that both are on the same branch, unless --source may have selected the deployed commit.
         if is_offline_full_clone and not comparison.deployed.may_be_override:
             return Rollback.DIVERGED
         return Rollback.UNKNOWN
     if comparison.ancestry.is_source_older:
-        # After a feature branch was deployed with --source, `main` may replace it although `main` is its ancestor.
+        # If --source deployed a feature branch, allow a return to `main`, although `main` is that branch's ancestor.
         returns_from_override = comparison.deployed.may_be_override and branch.is_at_branch
         if not returns_from_override:
             return Rollback.OLDER
@@ -88,12 +90,12 @@ def _protected_checkout_rollback(comparison: SourceComparison, branch: "_SourceB
 
 def _any_checkout_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
     """Like `_branch_rollback`, for a checkout that may be on any branch, or detached."""
-    # With --local, the known tips may be outdated, so warn about a missing history even if no tip is missing.
+    # With --local, the known tips may be outdated, so warn about a missing history in any case.
     if comparison.workspace.is_local and comparison.ancestry.is_unavailable:
         return Rollback.UNKNOWN
     if not branch.is_detached:
         return _branch_rollback(comparison, branch)
-    # If a person detached HEAD, they chose this commit, whereas a CI job can be outdated by accident.
+    # Outside CI, allow a detached checkout, because a person chose that commit. A CI job can be outdated by accident.
     if ci_run(comparison.workspace.environ) is None:
         return None
     return _detached_job_rollback(comparison, branch)
@@ -105,8 +107,8 @@ def _detached_job_rollback(comparison: SourceComparison, branch: "_SourceBranch"
         if comparison.ancestry.is_unavailable:
             return Rollback.UNKNOWN
         return Rollback.OLDER if comparison.ancestry.is_source_older else None
-    # A detached checkout is compared with the default branch. If it lacks that branch's tip, but is not older than the
-    # deployed commit, allow it, because it is then the tip of a feature branch.
+    # The commit is a branch's tip. A detached checkout is compared with the default branch, so a feature branch's tip
+    # may seem to be behind. Allow such a tip, unless it is an ancestor of the deployed commit or that is unknown.
     if branch.missing_tips and not comparison.ancestry.is_unavailable and not comparison.ancestry.is_source_older:
         return None
     return _branch_rollback(comparison, branch)
@@ -155,7 +157,7 @@ class _SourceBranch(Struct, frozen=True, dict=True):
         return self.comparison.deployed.state_commit
 
     def _fetch_tips(self) -> dict[str, str]:
-        """Map the tips to their refs. The error's advice names the first one that is missing."""
+        """Map the tips to their refs. The order matters, because the error's fix names the first missing tip."""
         remote = self.comparison.remote
         if self.revision:
             preferred = remote.revision_tips(self.revision, self._as_of)[:1]  # a branch before a tag of the same name
@@ -168,7 +170,7 @@ class _SourceBranch(Struct, frozen=True, dict=True):
         # No protected branch contains an unpushed commit, so add the checkout's branch, or else the default branch.
         ref = remote.checkout_branch or remote.default_pattern
         tips = protected | dict.fromkeys(remote.current_tips(ref, as_of=self._as_of), ref)
-        # If --local prevents a fetch, start with the default branch as nyl last fetched it, which Git's refs may lag.
+        # With --local, put nyl's last fetched tip of the default branch first, because Git's own refs may be older.
         if self.comparison.workspace.is_local and ref == remote.default_pattern:
             return dict.fromkeys(remote.known_tips(["HEAD"]), ref) | tips
         return tips
@@ -187,14 +189,14 @@ class _SourceBranch(Struct, frozen=True, dict=True):
                 return True
         return False
 
-    def _is_unpushed_rewrite(self, lost: str, tip: str) -> bool:
-        """Return whether the source commit lacks `lost` on purpose, after an amend or a rebase that is not pushed."""
+    def _is_unpushed_rewrite(self, lost_commit: str, tip: str) -> bool:
+        """Return whether the source commit lacks a commit on purpose, after an unpushed amend or rebase."""
         if not self._may_have_unpushed_commits:
             return False
         if self.comparison.fetch_ancestry(tip).is_source_older or self.comparison.ancestry.is_source_older:
             return False  # A commit that is merely behind has rewritten nothing.
-        # A local commit in a clone that has never pulled `lost` is outdated, not a rewrite.
-        return was_on_branch(self.comparison.workspace.repository, lost, self.missing_tips[tip])
+        # The user can have rewritten the commit only if the local branch once had it. Otherwise, the clone is outdated.
+        return was_on_branch(self.comparison.workspace.repository, lost_commit, self.missing_tips[tip])
 
     @property
     def _may_have_unpushed_commits(self) -> bool:
