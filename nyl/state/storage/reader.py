@@ -1,16 +1,14 @@
 """Read and validate an environment's documents from Git, without parsing unchanged YAML again.
 
-Suppose that a run has recorded a new result for `db`. `DocumentReader.state` compares each file's blob ID with the last
-state that it read, which it keeps in memory and on disk. It then parses only the files of `db`.
+Reading a file takes two steps. *Parsing* turns its YAML into a dict, and *decoding* turns the dict into a typed
+document, such as an `ObservedUnit`. There are two caches:
 
-The documents of one *role*, such as the desired units, are cached together as a `Section`, under these keys:
+* `DocumentReader.state` caches the decoded documents of the last state that it read, in memory and on disk. If a run
+  then records a result for `db`, only the files of `db` have new blob IDs, and only those files are read again.
+* `read_document` and `read_by_unit` read individual files, such as a lease. They cache the dicts on disk by blob ID.
 
-    A unit's document    `db`, or for an observation its type, a NUL and `db`
-    A promotion          the name of its PromotionPath
-    state.yaml           `desired` or `observed`, because each branch has one
-    environment.yaml     ''
-
-A file that is read separately, such as a lease or a checkpoint, has its parsed YAML cached on disk by blob ID.
+The cached state has one `Section` for each `FileRole`, such as the desired units. A section maps each file's key, such
+as `db`, to the file's blob ID and document. `_section_key` chooses the key.
 """
 
 from collections.abc import Iterable, Mapping
@@ -51,7 +49,7 @@ _ENVIRONMENT_KEY = ""
 OBSERVATION_SEPARATOR = "\0"
 _DESIRED_BRANCH, _OBSERVED_BRANCH = FileRole.DESIRED.value, FileRole.OBSERVED.value
 ROLES_BY_BRANCH = {_DESIRED_BRANCH: DESIRED_ROLES, _OBSERVED_BRANCH: OBSERVED_ROLES - {FileRole.ARTIFACT}}
-"""The roles of the files to read from each branch. Artifacts are left out, because they are read on demand."""
+"""The roles of the files to read from the branches `desired` and `observed`. Artifacts are read only on demand."""
 
 
 class StoredFile(Struct, frozen=True):
@@ -64,7 +62,7 @@ class StoredFile(Struct, frozen=True):
 Tree = Mapping[str, TreeEntry]
 """One commit's files by path."""
 Files = Mapping[FileRole, Mapping[str, StoredFile]]
-"""A state's files by role and key."""
+"""A state's files by role, and then by their key in the role's section."""
 
 
 class StateDocuments(Struct, frozen=True):
@@ -81,7 +79,7 @@ class StateDocuments(Struct, frozen=True):
 
 
 class DocumentReader:
-    """Reads the documents of one environment, and adds the GitHub secrets in them to the set `secrets`.
+    """Reads the documents of one environment. Any GitHub secret that a document contains is added to `secrets`.
 
     Raises NYL-STATE-CORRUPT and NYL-STATE-VERSION, with the file and commit.
     """
@@ -96,8 +94,8 @@ class DocumentReader:
         self._paths = paths
         self._state_cache = StateCache(cache, environment)
         self._last_state: CachedState | None = None
-        self._read_from_run_refs: dict[int, object] = {}
-        """The documents from dead runs' refs, by `id()`. An import writes these same objects, already decoded."""
+        self._decoded_from_run_refs: dict[int, object] = {}
+        """The documents that `read_by_unit` has decoded, by `id()`. Storing them keeps their IDs from being reused."""
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
         """Read all state documents. `record` is None unless both commits have state.yaml."""
@@ -105,7 +103,7 @@ class DocumentReader:
         with collector_paused():  # Python's garbage collector would scan the many new objects repeatedly
             cached = self._recall_last_state()
             if cached.trees != tree_ids:
-                cached = self._read_and_cache(tree_ids, self._state_files(desired_commit, observed_commit), cached)
+                cached = self._update_state_cache(tree_ids, self._state_files(desired_commit, observed_commit), cached)
         for section in (cached.desired, cached.observed, cached.promotions):
             for document in section.documents.values():
                 self._secret_collector.collect(document)
@@ -122,7 +120,7 @@ class DocumentReader:
         )
 
     def cache_transition(self, desired_commit: str, observed_commit: str, transition: Transition) -> None:
-        """Cache the documents that a transition wrote, so that the next read does not parse them."""
+        """Cache the state that `transition` has just written, reusing the documents that are still in memory."""
         tree_ids = self.object_id(desired_commit, self._paths.path), self.object_id(observed_commit, self._paths.path)
         with collector_paused():
             files = self._state_files(desired_commit, observed_commit)
@@ -143,19 +141,19 @@ class DocumentReader:
                     codec.OBSERVATION, observations_by_key(transition), files[FileRole.OBSERVATION], before.observations
                 ),
             )
-            # Read the new state as usual, which caches it. The written blobs are in `cached`, and so are not parsed.
-            self._read_and_cache(tree_ids, files, cached)
+            # Read the other changed files, such as attestations and promotions, from Git, and cache the whole state.
+            self._update_state_cache(tree_ids, files, cached)
 
     def _with_written(
         self, kind: Codec[_T], changed: Mapping[str, _T | None], files: Mapping[str, StoredFile], before: Section[_T]
     ) -> Section[_T]:
-        """Add newly written documents to a section, so that this run sees them as other readers will."""
+        """Return the section `before` with the newly written documents. In `changed`, None marks a deleted file."""
         written = {key: document for key, document in changed.items() if document is not None}
         blobs = {key: files[key].blob for key in written}
         as_read: dict[str, _T] = {}
         for key, document in written.items():
-            if id(document) in self._read_from_run_refs:
-                as_read[key] = document  # It was decoded from Git already.
+            if id(document) in self._decoded_from_run_refs:
+                as_read[key] = document  # This run copied it from a dead run's ref, so it was already read from Git.
             else:
                 # Encode and decode the document, so that it equals what another process would read from Git.
                 as_read[key] = codec.round_tripped(kind, document, files[key].origin)
@@ -166,24 +164,24 @@ class DocumentReader:
             self._last_state = self._state_cache.recall()
         return self._last_state
 
-    def _read_and_cache(self, tree_ids: TreeIds, files: Files, cached: CachedState) -> CachedState:
+    def _update_state_cache(self, tree_ids: TreeIds, files: Files, cached: CachedState) -> CachedState:
         self._last_state = CachedState(
             tree_ids,
-            self._read_section(codec.STATE_RECORD, files[FileRole.STATE], cached.states),
-            self._read_section(codec.ENVIRONMENT_RECORD, files[FileRole.ENVIRONMENT], cached.environments),
-            self._read_section(codec.DESIRED_UNIT, files[FileRole.DESIRED], cached.desired),
-            self._read_section(codec.OBSERVED_UNIT, files[FileRole.OBSERVED], cached.observed),
-            self._read_section(codec.OBSERVATION, files[FileRole.OBSERVATION], cached.observations),
-            self._read_section(codec.ATTESTATIONS, files[FileRole.ATTESTATIONS], cached.attestations),
-            self._read_section(codec.PROMOTION_RECORD, files[FileRole.PROMOTION], cached.promotions),
+            self._updated_section(codec.STATE_RECORD, files[FileRole.STATE], cached.states),
+            self._updated_section(codec.ENVIRONMENT_RECORD, files[FileRole.ENVIRONMENT], cached.environments),
+            self._updated_section(codec.DESIRED_UNIT, files[FileRole.DESIRED], cached.desired),
+            self._updated_section(codec.OBSERVED_UNIT, files[FileRole.OBSERVED], cached.observed),
+            self._updated_section(codec.OBSERVATION, files[FileRole.OBSERVATION], cached.observations),
+            self._updated_section(codec.ATTESTATIONS, files[FileRole.ATTESTATIONS], cached.attestations),
+            self._updated_section(codec.PROMOTION_RECORD, files[FileRole.PROMOTION], cached.promotions),
         )
         self._state_cache.keep(self._last_state)
         return self._last_state
 
-    def _read_section(self, kind: Codec[_T], files: Mapping[str, StoredFile], cached: Section[_T]) -> Section[_T]:
+    def _updated_section(self, kind: Codec[_T], files: Mapping[str, StoredFile], cached: Section[_T]) -> Section[_T]:
         changed_files = {key: file for key, file in files.items() if cached.blobs.get(key) != file.blob}
-        parsed_by_blob = self._read_and_parse({file.blob: file.origin for file in changed_files.values()})
-        changed = self._decode_section(kind, parsed_by_blob, changed_files)
+        parsed_by_blob = self._parse_blobs({file.blob: file.origin for file in changed_files.values()})
+        changed = self._check_and_decode(kind, parsed_by_blob, changed_files)
         documents = {key: changed[key] if key in changed else cached.documents[key] for key in files}
         return Section({key: file.blob for key, file in files.items()}, documents)
 
@@ -208,29 +206,29 @@ class DocumentReader:
 
     def read_by_unit(self, wanted: Codec[_T], files: Mapping[str, StoredFile]) -> dict[str, _T]:
         """Read a run ref's start records or checkpoints by unit, and check their unit and environment."""
-        documents = self._decode_section(wanted, self._parse_with_cache(files.values()), files)
+        documents = self._check_and_decode(wanted, self._parse_with_cache(files.values()), files)
         for decoded in documents.values():
             document = decoded.observed if isinstance(decoded, Checkpoint) else decoded
-            self._read_from_run_refs[id(document)] = document
+            self._decoded_from_run_refs[id(document)] = document
         return documents
 
     def _parse_with_cache(self, files: Iterable[StoredFile]) -> dict[str, dict[str, Any]]:
         origins = {file.blob: file.origin for file in files}
         cached = self._parsed_yaml_cache.get_many(origins)
-        parsed = self._read_and_parse({blob: origin for blob, origin in origins.items() if blob not in cached})
+        parsed = self._parse_blobs({blob: origin for blob, origin in origins.items() if blob not in cached})
         self._parsed_yaml_cache.put_many(parsed)
         return {**cached, **parsed}
 
-    def _read_and_parse(self, origins: Mapping[str, Origin]) -> dict[str, dict[str, Any]]:
+    def _parse_blobs(self, origins: Mapping[str, Origin]) -> dict[str, dict[str, Any]]:
         contents = self._objects.read_many(origins)
         return {blob: codec.parse(contents[blob], origin) for blob, origin in origins.items()}
 
-    def _decode_section(
+    def _check_and_decode(
         self, kind: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
     ) -> dict[str, _T]:
         documents = {}
         for key, file in files.items():
-            name = key.rpartition(OBSERVATION_SEPARATOR)[2]  # `db`, if the document belongs to a unit
+            name = key.rpartition(OBSERVATION_SEPARATOR)[2]  # The key of a unit's file ends with the unit's name.
             self._check_unit_and_environment(parsed_by_blob[file.blob], name, file.origin)
             documents[key] = self._decode(kind, parsed_by_blob, file)
         return documents
@@ -262,7 +260,7 @@ class DocumentReader:
         observed = checkpoint.observed
         digests = observed.receipt.artifacts if observed.receipt else {}
         if observed.condition is not None or checkpoint.work is Work.TEARDOWN:
-            # The receipt is from an earlier execution, so its artifacts may be only in the state. Skip those.
+            # The receipt is from an earlier execution, so the run ref may lack its artifacts. Skip the missing ones.
             digests = {name: expected for name, expected in digests.items() if name in files}
         return {
             name: self._read_artifact(
@@ -285,9 +283,9 @@ class DocumentReader:
         return value
 
     def has_state(self, commit: str) -> bool:
-        """Check whether a commit contains the environment's state, and that state has not moved elsewhere.
+        """Check whether a commit contains the environment's state, and the state has not been moved elsewhere.
 
-        A state.yaml that cannot be read counts as such a state.
+        If state.yaml cannot be read, return True, so that a corrupt state is not mistaken for a deleted state.
         """
         try:
             record = self.state_record(commit)
@@ -308,16 +306,17 @@ class DocumentReader:
         return self._objects.resolve(f"{commit}:{path}", peel="")
 
     def tree(self, commit: str, paths: StatePaths | None = None) -> Mapping[str, TreeEntry]:
-        """Return a commit's files under the state directory or that of `paths`, by path from the root."""
+        """Return a commit's files in the state directory, by full path. `paths` selects another state directory."""
         directory = (paths or self._paths).path
         if directory and self.object_id(commit, directory) is None:
             return {}
         return self._objects.tree(commit, directory)
 
     def changed_since(self, before: str, observed_commit: str) -> frozenset[str]:
-        """Return the units whose observed documents differ, or all units if a history rewrite removed `before`."""
+        """Return the units whose observed documents differ between two commits of the observed branch."""
         if before == observed_commit:
             return frozenset()
+        # If a history rewrite has removed the commit `before`, `old` is empty, so every unit counts as changed.
         old = self._observed_blobs(before) if self._objects.resolve(before) else {}
         new = self._observed_blobs(observed_commit)
         return frozenset(unit for unit in old.keys() | new.keys() if old.get(unit) != new.get(unit))
@@ -356,9 +355,9 @@ def state_files(paths: StatePaths, desired: tuple[str, Tree], observed: tuple[st
 
 
 def _section_key(file: StateFile, branch: str) -> str:
-    """Return the key that tells a file from the others of its role. It is a string, because the cache is JSON."""
+    """Return the key that identifies a file within its section. Keys are strings, because the cache is JSON."""
     if file.role is FileRole.OBSERVATION:
         return f"{file.name}{OBSERVATION_SEPARATOR}{file.unit}"
     if file.role is FileRole.STATE:
-        return branch
-    return file.unit or file.name
+        return branch  # Each branch has a state.yaml.
+    return file.unit or file.name  # the name of a unit or a PromotionPath, or '' for environment.yaml

@@ -1,23 +1,21 @@
 """Detect that a state branch was rewritten or deleted, and choose the error whose fix is safe.
 
 Suppose that someone force-pushes the observed branch back by one commit. That drops recorded results, so their units
-would run again. `SeenRefs` therefore *remembers* the tips of the desired and observed branches that this clone last
-fetched or pushed. It stores each in a private *marker* ref, which also keeps its objects reachable:
+would run again. To notice this, `SeenRefs` stores the tip that nyl last fetched or pushed for each state branch. This
+*remembered* tip is in a private *marker* ref, `refs/nyl-seen/ENVIRONMENT/REMOTE_HASH/REF_HASH`, which also keeps the
+tip's objects reachable. Call `check` after a fetch, and `remember` after a push.
 
-    refs/nyl-seen/ENVIRONMENT/REMOTE_HASH/REF_HASH
+Suppose that a branch had the commits A-B-C, and C is remembered. If C is gone, `check` raises NYL-STATE-DIVERGED:
 
-Call `check` after a fetch, and `remember` after a push. If a branch lacks its remembered tip, `check` raises
-NYL-STATE-DIVERGED in one of four forms:
+    The branch is now                     The suggested fix                                Function for the error
+    deleted                               restore the branch                               branches_deleted
+    A'-B'-C' (copied), or S (squashed)    accept the new history                           history_replaced
+    A-B-D (reset, then a new run)         list the lost runs, and accept the new history   history_forked
+    A-B (reset)                           restore C with a force push                      diverged
 
-    The branch                                    Error               Its fix
-    is gone                                       branches_deleted    restores the branch
-    was rewritten or squashed with all results    history_replaced    accepts the new history
-    was reset, and has newer runs                 history_forked      lists the lost runs, and accepts the new history
-    was reset, and has no newer runs              diverged            restores the lost commits with a force push
-
-A new clone has no markers, so it trusts the tips that it fetches. If it finds the branch gone, it may still have
-`origin/BRANCH`, or a marker of another environment on that branch. nyl then offers to restore the branch from such a
-*known* tip, instead of suggesting `nyl state init`.
+A new clone has no markers, so it trusts the tips that it fetches. The clone may still have an earlier tip, in
+`origin/BRANCH` or in the marker of another environment on the same branch. Those tips and the remembered tips are the
+*known* tips. nyl offers to restore a branch from a known tip, and fetches without history only if it knows no tip.
 """
 
 import hashlib
@@ -40,10 +38,10 @@ _REFLOG_ENTRIES = 5
 
 
 class SeenRefs:
-    """Remembers the state branches of one environment at one remote. Tips map a ref's name to its commit.
+    """Remembers the state branches of one environment at one remote. Tips are passed as `{ref name: commit}`.
 
-    `has_state` checks whether a commit contains the environment's state. If the remembered tip does not, because nyl
-    had deleted or moved that state, the branch may be rewritten or deleted without an error.
+    `has_state` checks whether a commit contains the environment's state. If the remembered tip has no state, nyl has
+    deleted or moved the state. The branch may then be rewritten or deleted without an error.
     """
 
     def __init__(
@@ -60,7 +58,7 @@ class SeenRefs:
         self._objects = objects
         self._refs = refs
         remote_hash = _short_hash(remote.description)
-        marked = () if refs.location.is_disposable else refs.state  # A preview's branches are deleted with it.
+        marked = () if refs.location.is_disposable else refs.state  # Deleting a preview's branches is expected.
         self._markers = {ref: f"{_MARKERS}/{refs.environment}/{remote_hash}/{_short_hash(ref)}" for ref in marked}
         """The name of each state ref's marker."""
         self._remembered_by_ref: dict[str, str | None] = {}
@@ -91,8 +89,9 @@ class SeenRefs:
         """Check whether `ancestor` is in the history of `commit`, deepening a shallow clone if needed."""
         if commit == ancestor:
             return True
-        start_of_search = dict.fromkeys(self._refs.state, commit)  # Search only from `commit`, and not from the tips.
-        return bool(is_reachable(self._repository, self._remote, ancestor, self._refs.state, tips=start_of_search))
+        # `is_reachable` searches the history of the refs' tips, so pass `commit` as the tip of every ref.
+        assumed_tips = dict.fromkeys(self._refs.state, commit)
+        return bool(is_reachable(self._repository, self._remote, ancestor, self._refs.state, tips=assumed_tips))
 
     def remember(self, commits: Mapping[str, str]) -> None:
         """Record state tips that were fetched or pushed."""
@@ -116,20 +115,21 @@ class SeenRefs:
     # Choosing the error. `old` is a branch's remembered tip, and `new` is its fetched tip.
 
     def _divergence_error(self, dropped: Mapping[str, str], fetched: Mapping[str, str]) -> NylError:
-        """Apply the module's table. `dropped` has the remembered tips that are no longer on their branches."""
+        """Choose an error from the module's table. `dropped` has the remembered tips that their branches have lost."""
         refs = self._refs
         remote = self._remote
         rewritten = [ref for ref in dropped if ref in fetched]
         if not rewritten:
             return history_errors.branches_deleted(refs, remote, fetched, dropped)
         if self._repository.is_shallow:
+            # The clone can remain shallow, because the dropped tips are not on the branches that this fetches.
             remote.fetch_depth(FULL_DEPTH, *refs.state)
-        # The history may have been rewritten to remove a secret, as with `git filter-repo`. Restoring it would publish
-        # the secret again, so the error only explains how to accept the new one.
+        # If the history was copied or squashed, the purpose may have been to remove a secret. Restoring the old history
+        # would publish the secret again, so the error only explains how to accept the new history.
         if all(ref in fetched and self._is_copy_or_squash(old, fetched[ref]) for ref, old in dropped.items()):
             return history_errors.history_replaced(refs, remote, dropped)
-        # Restoring the old tip would erase the runs that were recorded since the reset.
-        if any(self._runs_since(dropped[ref], fetched[ref]) for ref in rewritten):
+        # If runs were recorded after the reset, do not offer to restore the old tip, because that would erase them.
+        if any(self._runs_only_in_new(dropped[ref], fetched[ref]) for ref in rewritten):
             return history_errors.history_forked(refs, remote, dropped, fetched)
         ref = rewritten[0]
         return history_errors.diverged(
@@ -137,31 +137,31 @@ class SeenRefs:
         )
 
     def _is_copy_or_squash(self, old: str, new: str) -> bool:
-        """Check whether a rewrite kept all results."""
-        # `git filter-repo` changes commit IDs but keeps the messages, so a new commit names the run that wrote `old`.
-        run_of_old = self._runs_in("--max-count=1", old)
-        is_copy = bool(run_of_old & self._runs_since(old, new))
+        # `git filter-repo` copies commits with their messages, so the copy of `old` names the same run as `old`.
+        runs_in_old_tip = self._runs_in("--max-count=1", old)
+        is_copy = bool(runs_in_old_tip & self._runs_only_in_new(old, new))
         return is_copy or self._is_squashed(old, new)
 
     def _is_squashed(self, old: str, new: str) -> bool:
-        """Check whether a person has replaced the branch's history with a new first commit since `old`."""
+        """Check whether a person has given the branch a new root commit. nyl assumes that such a commit is a squash."""
         repository = self._repository
         log = repository.checked("log", "--first-parent", "--max-parents=0", "--format=%H %ct %B", new, "--")
         root, root_time, message = log.decode(errors="replace").split(" ", 2)
-        # The first commit from `nyl state init` has this trailer, and a commit that a person squashed does not.
+        # A root commit from `nyl state init` has this trailer. A root commit from a manual squash does not.
         was_written_by_nyl = OPERATION in parse_transition(message, with_summary=False).trailers
-        if was_written_by_nyl or is_ancestor(repository, root, [old]):  # A root that `old` also has is not new.
+        if was_written_by_nyl or is_ancestor(repository, root, [old]):  # An ancestor of `old` is not a new root.
             return False
         if not repository.is_shallow:
             return True
-        # A shallow clone lacks the ancestors of `old`, so `is_ancestor` can miss a root that `old` has. Use the dates.
+        # A shallow clone may lack the ancestors of `old`, so `is_ancestor` is unreliable. Compare the dates instead.
         return int(root_time) >= int(repository.checked("log", "-1", "--format=%ct", old))
 
-    def _runs_since(self, old: str, new: str) -> set[str]:
+    def _runs_only_in_new(self, old: str, new: str) -> set[str]:
+        """Return the runs that are named by the commits in `git log old..new`."""
         runs = self._runs_in(new, f"^{old}")
         if not self._repository.is_shallow:
             return runs
-        # A shallow clone lacks the ancestors of `old`, so `^old` cannot exclude their runs. Run IDs sort by time.
+        # A shallow clone may lack the ancestors of `old`, so exclude the earlier runs by ID. Run IDs sort by time.
         run_of_old = max(self._runs_in("--max-count=1", old), default="")
         return {run for run in runs if run >= run_of_old}
 
@@ -175,13 +175,10 @@ class SeenRefs:
                 runs.add(trailers[RUN_ID])
         return runs
 
-    # Known tips, which also come from `git fetch` and from other environments' markers
+    # Known tips
 
     def tracked_descendant(self, ref: str, tip: str) -> str | None:
-        """Find a commit from which to restore a ref that was reset to `tip`, or return None.
-
-        The result is a descendant of `tip` from the remote-tracking branch or its recent reflog.
-        """
+        """Find a descendant of `tip` in `origin/BRANCH` or its recent reflog, to undo a reset of `ref` to `tip`."""
         name = self._remote.tracking_ref(ref) if isinstance(self._remote, Remote) else None
         if not name:
             return None
@@ -193,13 +190,13 @@ class SeenRefs:
         return None
 
     def lost_tips(self, fetched: Mapping[str, str]) -> dict[str, str]:
-        """Return the known tips from which to restore the branches that the remote lacks, if they have the state."""
+        """Return the known tip of each branch that the remote lacks, omitting tips that do not contain the state."""
         absent = [ref for ref in self._refs.state if ref not in fetched]
         known = self.newest_known_tips() if absent else {}
         return {ref: known[ref] for ref in absent if ref in known and self._has_state(known[ref])}
 
     def new_refs(self) -> tuple[str, ...]:
-        """Return the state refs with neither a known tip nor a local ref. Fetching them needs no history to compare."""
+        """Return the state refs that can be fetched without history, because they have no known tip or local ref."""
         unmarked = [
             ref for ref in self._refs.state if self._remembered_tip(ref) is None and self._objects.resolve(ref) is None
         ]
@@ -207,9 +204,9 @@ class SeenRefs:
         return tuple(ref for ref in unmarked if ref not in known)
 
     def newest_known_tips(self) -> dict[str, str]:
-        """Return the newest tips that this clone knows of without a fetch: the remembered ones, or newer ones."""
+        """Return the newest known tip of each state branch, without fetching."""
         tips = self.remembered_tips()
-        for candidate in (*self._tips_of_other_environments(), self._tracking_tips()):
+        for candidate in (*self._tips_of_other_environments(), self._tips_of_remote_tracking_branches()):
             if candidate != tips and self._descends_from(candidate, tips):
                 tips.update(candidate)
         return tips
@@ -228,7 +225,7 @@ class SeenRefs:
                 tips.setdefault(environment, {})[refs_by_hash[ref_hash]] = commit
         return list(tips.values())
 
-    def _tracking_tips(self) -> dict[str, str]:
+    def _tips_of_remote_tracking_branches(self) -> dict[str, str]:
         if not isinstance(self._remote, Remote):
             return {}
         names = {ref: self._remote.tracking_ref(ref) for ref in self._refs.state}

@@ -1,14 +1,14 @@
 """Execute and verify an OciImage unit.
 
-`publish_image` reuses a stored image if it can, or else builds one. For a unit in `prod`, it looks under two tags:
+`publish_image` builds an image only if the registry has none to reuse. For a unit in `prod`, it looks under two tags:
 
-    key tag           from the unit's execution key, to find an image that `prod` built before
-    shared key tag    from that key without the environment's name in `spec.tags`, to find the image that `dev` built
+* The *key tag* is derived from the unit's execution key. It finds an image that `prod` built before.
+* The *shared key tag* ignores the environment's name in `spec.tags`. It finds an image that `dev` built.
 
-The image must be for the right platform. If it has several platforms, it must be *complete*: the registry still has
-the image of each. With `--reapply`, nyl builds anyway, and without the cache.
+A reused image must have the right platform, and must be *complete*: the registry must still have the image of each of
+its platforms. With `--reapply`, nyl reuses no image, and builds without the build cache.
 
-It then sets `spec.tags` and a *digest tag*, `nyl-sha256-<digest>`, which protects the image from garbage collection.
+Finally, nyl sets `spec.tags` and a *digest tag*, `nyl-sha256-<digest>`, which prevents the image's garbage collection.
 """
 
 import platform
@@ -117,11 +117,11 @@ def _publish(
 ) -> Outcome:
     registry = access.registry
     tag = key_tag(context.execution_key)
-    has_deployed_image = stored.from_receipt in stored.complete
-    is_forced = _is_rebuild_forced(context.receipt, tag, is_still_stored=has_deployed_image)
+    is_deployed_image_stored = stored.from_receipt in stored.complete  # `from_receipt` is the deployed image, or None.
+    is_forced = _is_rebuild_forced(context.receipt, tag, is_still_stored=is_deployed_image_stored)
     reused = None if is_forced else _reusable_image(stored, spec, registry)
     if reused:
-        pushed: PushedImage | Failed | Uncertain = PushedImage(reused.digest, versions={})  # No build tool has run.
+        pushed: PushedImage | Failed | Uncertain = PushedImage(reused.digest, versions={})  # no tool versions
     else:
         pushed = _build(unit, spec, context, access, stored.by_key_tag, is_forced=is_forced)
     if not isinstance(pushed, PushedImage):
@@ -138,7 +138,7 @@ def _publish(
 
 
 def _reusable_image(stored: StoredImages, spec: ImageSpec, registry: Registry) -> ImageManifest | None:
-    """Prefer the environment's own image, so that a rollback deploys the digest that it ran before."""
+    """Prefer the environment's own image, so that a rollback deploys the same digest as before."""
     for image in (stored.by_key_tag, stored.by_shared_key_tag):
         if image and image in stored.complete and _matches_platform(image, spec, registry):
             return image
@@ -154,11 +154,11 @@ def _build(
     *,
     is_forced: bool,
 ) -> PushedImage | Failed | Uncertain:
-    """Build the image and push it under the key tag or, if that tag exists, under a unique one."""
+    """Build the image, and push it under the key tag. `by_key_tag` is the image that already has this tag, if any."""
     tag = key_tag(context.execution_key)
     earlier_digest = None
     if by_key_tag:
-        # A push to the key tag would fail if tags are immutable, and could take the earlier image's only tag.
+        # Use a unique tag. Moving the key tag fails if tags are immutable, and could leave the earlier image untagged.
         tag += f"-{secrets.token_hex(4)}"
         if is_complete(by_key_tag, access.registry):
             earlier_digest = by_key_tag.digest  # buildah skips the push if it builds this image again.
@@ -191,14 +191,15 @@ def _build(
 def _is_rebuild_forced(receipt: ReceiptFacts, own_key_tag: str, *, is_still_stored: bool) -> bool:
     """Return whether an operator requested a new build with `--reapply`.
 
-    A driver sees only `receipt.drifted`, which is set both for that option and for drift, which is a deleted image.
+    A driver does not receive that option. The engine sets `receipt.drifted` for `--reapply`, but also for drift, which
+    means that the deployed image was deleted. `is_still_stored` distinguishes the two cases.
     """
     is_reapply_or_drift = receipt.drifted
-    if not receipt_digests(receipt):  # No image was deployed, so none can have been deleted.
+    if not receipt_digests(receipt):  # No image was deployed, so drift is impossible.
         return is_reapply_or_drift
-    if not is_still_stored:  # The image was deleted, so another stored one may be reused.
+    if not is_still_stored:  # This is drift, which another stored image can repair without a build.
         return False
-    # The retry of a failed --reapply does not set `drifted`, but nothing else runs a unit with unchanged inputs.
+    # The retry of a failed --reapply does not set `drifted`. It is the only other run with unchanged inputs.
     has_unchanged_inputs = own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())
     return is_reapply_or_drift or has_unchanged_inputs
 

@@ -7,8 +7,8 @@ Each poll produces a `Rollout`, with a *finding* for each unhealthy Application,
 From best to worst, the states are HEALTHY, BLOCKED, WAITING, UNKNOWN, PROGRESSING, UNSYNCED, DEGRADED and FAILED.
 A BLOCKED or FAILED rollout needs a person. The other unhealthy states may still recover, so they are *awaited*.
 
-Argo CD *refreshes* an Application by comparing it with the branch again. To avoid waiting for Argo CD's own interval,
-nyl requests refreshes, if kubectl's role has the permission to annotate Applications.
+Argo CD *refreshes* an Application by comparing it with the branch again. nyl requests refreshes instead of waiting for
+Argo CD's next interval. A request is an annotation, so kubectl's role needs the permission to annotate Applications.
 """
 
 import time
@@ -37,11 +37,10 @@ from nyl.units.source_project import SourceProject
 
 _MAX_FAILED_QUERIES = 5
 _STALE_WAIT_SECONDS = 30
-"""The time that a verification waits for Argo CD to refresh an old status."""
+"""The time that `RolloutWatch.check` waits for Argo CD to refresh a stale status."""
 _REPEAT_REFRESH_SECONDS = 30
-"""The time between two refreshes of an Application that is not healthy yet."""
 _EXPLAIN_SECONDS = 15
-"""The time between two looks at the Pods of a rollout that is not healthy yet."""
+"""The time between two inspections of the Pods of a rollout that is not healthy yet."""
 
 
 @contextmanager
@@ -59,7 +58,10 @@ def open_watch(
 
 
 class RolloutWatch:
-    """Compares a published tree with the cluster. Use each instance for one `wait` or one `check`."""
+    """Compares a published tree with the cluster. Use each instance for one `wait` or one `check`.
+
+    Each call of `inspector.explain` or `explain_early` reads the Pods again, and adds their problems to the findings.
+    """
 
     def __init__(
         self,
@@ -79,28 +81,27 @@ class RolloutWatch:
         self._applications = published_applications(published)
         self._catalog = next((str(each) for each in self._applications if each.is_catalog), "")
 
-        # For comparing the commits that Argo CD reports with the published one:
+        # The caches of `_has_published_directory`, by commit, and by commit and directory:
         self._is_fetched: dict[str, bool] = {}
         self._is_same_directory: dict[tuple[str, str], bool] = {}
-        """The results of `_has_published_directory`, by commit and directory."""
 
         self.stale_statuses = StaleStatuses(kubectl, target, start)
 
         # For `wait`:
         self._refresh_due: dict[tuple[str, bool], float] = {}
-        """When a refresh is due, by Application and by whether the catalog has synced. No entry means at once."""
+        """The time of each Application's next refresh, keyed by `(name, is_catalog_synced)`."""
         self._is_application_set_synced = False
         """Whether a preview's ApplicationSet has created exactly the published Applications."""
         self._shown_progress = ""
         self._shown_causes: set[str] = set()
 
     def wait(self, until: float) -> Rollout:
-        """Poll until the rollout and its Pods are healthy, it is BLOCKED or FAILED, or the time is over.
+        """Poll until the rollout and its Pods are healthy, the rollout is BLOCKED or FAILED, or `until` has passed.
 
         Raises QueryFailed or NylError if the cluster cannot be queried.
         """
         rollout = None
-        explain_at = time.monotonic() + _EXPLAIN_SECONDS
+        inspect_pods_at = time.monotonic() + _EXPLAIN_SECONDS
         for rollout, snapshot in self._poll(until):
             has_requested_refresh = self._refresh_unhealthy(rollout, snapshot.live)
             # Keep waiting during a refresh, because a reported failure may still belong to an earlier attempt.
@@ -113,25 +114,26 @@ class RolloutWatch:
                 self._show_causes(rollout)
             elif is_refreshing or rollout.state.is_awaited:
                 self._show_progress(rollout)
-                # Argo CD deletes the Pods of a failed hook when it retries, so those are read immediately.
-                if time.monotonic() >= explain_at or any(each.is_retrying for each in rollout.findings):
-                    with_causes = self.inspector.explain_early(rollout)  # omits findings whose Pods cannot be listed
+                # If Argo CD is retrying a sync, read the Pods now, because the retry deletes a failed hook's Pods.
+                if time.monotonic() >= inspect_pods_at or any(each.is_retrying for each in rollout.findings):
+                    with_causes = self.inspector.explain_early(rollout)
                     self._show_causes(with_causes)
-                    explain_at = time.monotonic() + _EXPLAIN_SECONDS
+                    inspect_pods_at = time.monotonic() + _EXPLAIN_SECONDS
             else:  # BLOCKED or FAILED
                 break
         assert rollout is not None
-        return self.inspector.explain(rollout)  # adds the Pods' problems to the findings
+        return self.inspector.explain(rollout)
 
     def check(self, until: float) -> Rollout:
-        """Return the present state, without waiting for the rollout to finish. Raises QueryFailed and NylError."""
-        context = self._kubectl.context  # `polls` yields at least once, even if the time is over.
-        # `_look` requests a refresh of each status that is too old. Poll until Argo CD has renewed those.
+        """Return the present state. Waits only for stale statuses and recent crashes. Raises like `wait`."""
+        context = self._kubectl.context
+        # `_look` requests a refresh of each stale status. Poll at least once, and until Argo CD has refreshed them.
         for _ in polls(context, min(time.monotonic() + _STALE_WAIT_SECONDS, until)):
             rollout, snapshot = self._look()
             if not self.stale_statuses.refresh_requested.intersection(snapshot.stale):
                 break
-        # A container that has just crashed is *undecided*. Watch for up to a minute whether it recovers or loops.
+        # Keep Argo CD's status, and poll only the Pods. If a container has just crashed, its finding is *undecided*.
+        # Wait up to a minute to see whether the container recovers or enters a crash loop.
         for _ in polls(context, min(time.monotonic() + STABLE_AFTER.total_seconds(), until)):
             inspected = self._check_for_crashes(rollout, snapshot)
             if inspected.state >= State.DEGRADED or not any(each.is_undecided for each in inspected.findings):
@@ -153,7 +155,7 @@ class RolloutWatch:
             else:
                 consecutive_errors.clear()
                 yield seen
-        # The timeout itself may interrupt one query. After more, the cluster is unreachable and the result unknown.
+        # The timeout itself may interrupt the last query. If several queries failed, the cluster is unreachable.
         if len(consecutive_errors) > 1:
             raise consecutive_errors[0]
 
@@ -161,27 +163,28 @@ class RolloutWatch:
         """Read the Applications from the cluster once, and judge them by Argo CD's status."""
         sources = {str(application): application.source for application in self._applications}
         live = self._read_applications(sources)
-        # An Application with the same name may sync another repository, branch or path.
+        # An Application in the cluster *matches* if it syncs the published repository, branch and path.
         matching = {name: live[name] for name in sources if name in live and live[name].source == sources[name]}
-        # Argo CD may report any commit of the branch. It counts if the Application's directory is as published.
-        revisions = {}  # for each matching Application, the reported commits that count
+        # Argo CD may report another commit than nyl pushed. Accept that commit if the directory is identical.
+        accepted = {}  # Application name -> commits
         for name, application in matching.items():
             directory = sources[name].path
-            revisions[name] = [each for each in application.commits if self._has_published_directory(each, directory)]
+            accepted[name] = [each for each in application.commits if self._has_published_directory(each, directory)]
         stale = self.stale_statuses.find_and_refresh(matching)
-        snapshot = ClusterSnapshot(live, revisions, stale)
+        snapshot = ClusterSnapshot(live, accepted, stale)
         judge = judge_rollout if self._application_set is None else judge_preview
         return judge(self._applications, snapshot), snapshot
 
     def _look_at_preview(self, application_set: ApplicationSet) -> tuple[Rollout, ClusterSnapshot]:
-        """Like `_look`, but also refresh an outdated ApplicationSet, and stop the syncs that block the new tree."""
+        """Like `_look`, but also refresh an outdated ApplicationSet, and stop obsolete syncs."""
         if not self._is_application_set_synced:
             application_set.refresh()
         rollout, snapshot = self._look()
         not_deleted = {name for name, live in snapshot.live.items() if live.metadata.deletion_timestamp is None}
-        with_published_source = snapshot.revisions.keys()
+        matching = snapshot.revisions.keys()  # `_look` adds an entry for each matching Application.
         published = set(map(str, self._applications))
-        self._is_application_set_synced = not_deleted == published and with_published_source == published
+        self._is_application_set_synced = not_deleted == published and matching == published
+        # While an older sync runs a hook, Argo CD neither syncs the new tree nor deletes the Application.
         application_set.stop_obsolete_syncs(snapshot.live, snapshot.revisions)
         return rollout, snapshot
 
@@ -191,7 +194,7 @@ class RolloutWatch:
         return self._kubectl.read(names, self._catalog)
 
     def _check_for_crashes(self, rollout: Rollout, snapshot: ClusterSnapshot) -> Rollout:
-        """Explain the findings, and look for a crash loop in the Applications that Argo CD reports as healthy."""
+        """Read the Pods, including those of healthy Applications, which may be in a crash loop."""
         return self.inspector.explain(rollout, [snapshot.live[name] for name in rollout.healthy])
 
     def _show_progress(self, rollout: Rollout) -> None:
@@ -205,7 +208,7 @@ class RolloutWatch:
             show_progress(self._kubectl.context, line)
 
     def _show_causes(self, rollout: Rollout) -> None:
-        """Show each Pod's problem once. Only a finding with such a problem has a `command`."""
+        """Show each Pod's problem once. A finding has a `command` only if it describes a Pod's problem."""
         for finding in rollout.findings:
             line = f"{finding.obstacle.problem}. For details, run `{finding.command}`"
             if finding.command and line not in self._shown_causes:
@@ -213,12 +216,7 @@ class RolloutWatch:
                 show_progress(self._kubectl.context, line)
 
     def _refresh_unhealthy(self, rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
-        """Refresh the Applications that are not healthy yet, and return whether any refresh was requested.
-
-        An Application may lack its AppProject until the catalog has synced, so that event makes a new refresh due at
-        once. Refreshes are also repeated, because Argo CD can report an outdated health for minutes, as it does after
-        creating a CRD.
-        """
+        """Refresh the Applications that are not healthy yet, and return whether any refresh was requested."""
         unhealthy = {finding.application for finding in rollout.findings}
         is_catalog_synced = self._catalog not in unhealthy
         sources = ((str(application), application.source) for application in self._applications)
@@ -226,9 +224,11 @@ class RolloutWatch:
         now = time.monotonic()
         names = set()
         for name in unhealthy & matching:
+            # An Application may lack its AppProject until the catalog has synced, so it needs another refresh then.
+            # At that moment the key changes, and `due` is None again.
             due = self._refresh_due.get((name, is_catalog_synced))
-            # Repeat only while the rollout can still succeed. `wait` does not return during a refresh, so another one
-            # would delay the report of a failed sync.
+            # Repeat the refresh, because Argo CD can report an outdated health for minutes, as after creating a CRD.
+            # Do not repeat it for a BLOCKED or FAILED rollout, because `wait` does not return during a refresh.
             if due is None or (rollout.state.is_awaited and due <= now):
                 names.add(name)
                 self._refresh_due[name, is_catalog_synced] = now + _REPEAT_REFRESH_SECONDS

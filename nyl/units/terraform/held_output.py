@@ -1,15 +1,17 @@
 """Delay Terraform's output until the sensitive values in it can be masked.
 
-A plan may print a database password, which nyl learns only afterwards, when it reads the saved plan or the state:
+A plan may print a database password, which nyl learns only afterwards, when it reads the saved plan or the state.
+`HeldOutput` therefore *holds* lines, and *releases* them later. The caller runs the plan in one of two modes:
 
-    with held.from_first_error():  # holds standard error, in which Helm may quote a Secret
-        result = workdir.run("plan", translate=held.filter_plan_line)  # holds standard output
-    result = held.release_errors(result)  # prints it without such quoted objects
-    mask_plan(workdir, plan)  # registers the password for masking
-    held.release_stdout()
+    Mode                      Use it if the state    Standard error               Progress messages
+    from_first_error          has been read          held from the first error    printed
+    before_state_is_masked    has not been read      held                         printed without resource IDs
 
-nyl runs drivers in a `UnitContext`, whose `sink` is the function that prints a line. Holding standard error means
-replacing that function. Any other context, such as a test double, has no `sink`, so its lines are not delayed.
+In both modes, the caller passes standard output through `filter_plan_line`, which holds everything after the progress
+messages. It calls `release_errors` after it has read the state, and `release_stdout` after it has read the plan.
+
+nyl runs drivers in a `UnitContext`, whose `sink` is the function that prints a line. Each mode holds standard error by
+replacing `sink`. Any other context, such as a test double, has no `sink`, so its lines are not delayed.
 """
 
 import re
@@ -50,7 +52,7 @@ class HeldOutput:
 
     @property
     def is_complete(self) -> bool:
-        """Whether `stdout` has every line that was held."""
+        """Whether `stdout` is below its size limit, so that no line has been dropped."""
         return len(self.stdout) < _MAX_HELD_BYTES
 
     def hold(self, line: bytes) -> str | None:
@@ -60,31 +62,31 @@ class HeldOutput:
         return None if isinstance(self._context, UnitContext) else line.decode(errors="replace")
 
     def filter_plan_line(self, line: bytes) -> str | None:
-        """Return the text to print now for a line of `plan`, or None.
+        """Return the text that the caller should print for a line of `plan`, or None if the line was held or printed.
 
         Progress messages, such as `aws_vpc.main: Refreshing state... [id=vpc-1]`, come first and are not delayed.
         """
-        # The first blank line ends the progress messages. Once a line is held, so are all later ones.
+        # The first blank line ends the progress messages. Once `stdout` has a line, hold all later lines too.
         if self.stdout or not line.strip():
             return self.hold(line)
         if self._progress_without_ids is None:
             return line.decode(errors="replace")
         message = _INSTANCE_KEY.sub(b"[...]", line)
-        if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # the ID continues on the next line
+        if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # The ID continues on the next line.
             return self.hold(line)
         self._progress_without_ids.feed(_RESOURCE_ID.sub(b"", message) + b"\n")
-        return None  # `feed` has printed it
+        return None  # `feed` has printed the message.
 
     @contextmanager
     def before_state_is_masked(self) -> Iterator[None]:
         """Hold all of standard error, and remove resource IDs and `for_each` keys from the progress messages.
 
-        Use this instead of `from_first_error` if the state has not been read yet. It requires a `UnitContext`.
+        IDs and keys can be sensitive values from the state, which are not masked yet. Requires a `UnitContext`.
         """
         context = self._context
         assert isinstance(context, UnitContext)
-        sink = context.sink
-        self._printer = LastLines(sink)
+        original_sink = context.sink
+        self._printer = LastLines(original_sink)
         self._progress_without_ids = Transcript(self._printer, context.masker)
         context.sink = self._held_errors.append
         try:
@@ -95,39 +97,39 @@ class HeldOutput:
                 self._printer(_ERRORS_WITHHELD)
             raise
         finally:
-            context.sink = sink
+            context.sink = original_sink
             self._progress_without_ids = None
 
     @contextmanager
     def from_first_error(self) -> Iterator[None]:
         """Hold standard error from the first error on.
 
-        A Helm error can quote a Kubernetes object with secrets over several lines, which are removed together.
+        A Helm error can quote a Secret over several lines, and nyl needs the whole error to remove the quotation.
         """
         context = self._context
         if not isinstance(context, UnitContext):
             yield
             return
-        sink = context.sink
-        printer = self._printer = LastLines(sink)
+        original_sink = context.sink
+        printer = self._printer = LastLines(original_sink)
 
-        def keep_errors(line: str) -> None:
+        def hold_errors(line: str) -> None:
             if self._held_errors or "Error: " in line:
                 self._held_errors.append(line)
             else:
                 printer(line)
 
-        context.sink = keep_errors
+        context.sink = hold_errors
         try:
             yield
         except TerraformError:
             self._print_held_errors(printer, context.masker)
             raise
         finally:
-            context.sink = sink
+            context.sink = original_sink
 
     def release_errors(self, result: ToolResult) -> ToolResult:
-        """Print the held errors, and return the result with its last lines masked again."""
+        """Print the held errors, and return `result` with the last printed lines, which are masked again."""
         printer = self._printer
         if printer is None or not isinstance(self._context, UnitContext):
             return result

@@ -1,18 +1,18 @@
 """Run `init` in a unit's root module, and return the `Workdir` in which further commands run.
 
 Most operations use `open_workdir`. Suppose that the unit `db` sets `workspace: prod`, and the backend has no state for
-it yet. Commands then use an empty local state, the *scratch state*, in two cases:
+`prod` yet. In two cases, nyl *sets the backend aside*, and commands use an empty local *scratch state* instead:
 
-* The workspace `prod` does not exist. Planning must not create it, but most backends would as soon as a command reads
+* The workspace does not exist. Planning must not create it, but most backends create a workspace when a command reads
   it. Before a command writes state, `ensure_workspace` restores the real backend and creates the workspace.
-* `init` tries to create the state for a plan and cannot, as with read-only credentials.
+* For a plan, `init` tries to create the state and cannot, as with read-only credentials.
 
 `init` usually runs once, but each of these steps can repeat it:
 
 1. `_init_in_either_workspace` tries the default workspace, and then `prod`.
 2. After a checksum error, `_init_with_cache_fallback` repeats step 1 with an empty plugin cache.
-3. If the state cannot be created, `_run_init` sets the backend aside, and repeats steps 1 and 2 without it.
-4. If the backend was set aside, for either reason, `_use_scratch_state` initializes the local one.
+3. If the state cannot be created, `_run_init` sets the backend aside, and repeats steps 1 and 2 without a backend.
+4. If the backend was set aside, in either case above, `_use_scratch_state` initializes a local backend.
 """
 
 import os
@@ -48,12 +48,12 @@ from nyl.units.terraform.workdir import INIT_ARGUMENTS, REAL_BACKEND_RECORD, Wor
 _MAX_SOCKET_DIRECTORY = 80
 """Providers listen on a Unix socket in TMPDIR, and a socket's whole path is limited to about 104 bytes."""
 _DATA_DIR = ".terraform"
-"""The default data directory. It is part of a downloaded module's `path.module`, which ends up in states."""
+"""The tool's data directory. nyl keeps the default name, because states can contain it as part of `path.module`."""
 _BACKEND_FILE = "nyl_backend.tf"
 _SCRATCH_FILE = "zz_nyl_override.tf"
 """Override files apply in lexical order, and this one must be last."""
 _CANNOT_CREATE_STATE = re.compile(r'loading state:? (failed to lock azure state|writing "gs://[^"]+\.tflock" failed)')
-"""During `init`, the azurerm and gcs backends take the lock only to create a state that they did not find."""
+"""The lock errors of the azurerm and gcs backends. During `init`, they take a lock only to create a missing state."""
 
 
 class Purpose(Enum):
@@ -146,12 +146,12 @@ def _initialize(
     program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation, cleanup: ExitStack
 ) -> Workdir:
     if isinstance(context, UnitContext):
-        context.stops_with_sigint = True  # other signals would kill the providers
+        context.stops_with_sigint = True  # Other signals would kill the providers.
     folder = Path(os.path.realpath(context.located(unit.spec["source"]["path"], SOURCE)))
     if not (unit.spec.get("terragrunt") or any(module_files(folder))):
         raise TerraformError("the directory in spec.source.path contains no .tf file", FailureCategory.START)
     data = folder / _DATA_DIR
-    if os.path.lexists(data):  # committed by accident; it would select someone's backend and workspace
+    if os.path.lexists(data):  # A committed `.terraform` would select its author's backend and workspace.
         remove(data)
     unit, binary = select_binary(program, unit, context, folder)
     workdir = Workdir(unit, context, binary, folder, data, _tool_variables(unit, context), _var_files(unit, context))
@@ -189,7 +189,7 @@ def _initialize_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: Exi
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
     if how.purpose is Purpose.VALIDATE:
         return replace(workdir, terragrunt=session)
-    # Some teardowns do not obey `exclude` blocks, because those of the deployed commit may be stale.
+    # The engine turns `obeys_exclusions` off for some teardowns, because the deployed commit's `exclude` may be stale.
     obeys_exclusions = workdir.context.obeys_exclusions if isinstance(workdir.context, UnitContext) else True
     if obeys_exclusions and how.purpose is not Purpose.INSPECT:
         session.check_not_excluded(how.purpose.value)
@@ -197,7 +197,7 @@ def _initialize_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: Exi
         cleanup.callback(session.mocks.restore)
         session.mocks.remove()
     locked_before_init = locked_providers(workdir.folder)
-    # Do not assume an empty state if a hook runs after `init`: it may select another workspace, whose state exists.
+    # If a hook runs after `init`, do not use an empty state, because the hook may select a workspace that has a state.
     may_lack_state = how.may_lack_state and not session.may_have_hook_after_init
     workdir = replace(workdir, terragrunt=session)
     backend_type, _ = session.config.backend
@@ -215,9 +215,8 @@ def _initialize_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: Exi
 def _run_init(workdir: Workdir, *, may_use_pg: bool, may_lack_state: bool) -> Workdir:
     """Run `init` with the shared plugin cache.
 
-    With `may_use_pg`, other units wait, because the pg backend cannot create its schema concurrently.
-
-    With `may_lack_state`, a state that cannot be created is not an error, and the result `needs_scratch_state`.
+    * If `may_use_pg` is set, lock the cache exclusively, because the pg backend cannot create its schema concurrently.
+    * If `may_lack_state` is set and the state cannot be created, set the backend aside instead of failing.
     """
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=may_use_pg, readonly=readonly) as variables:
@@ -254,8 +253,8 @@ def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdi
 def _init_in_either_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     """Run `init` in the default workspace, and if that fails, in the unit's workspace.
 
-    The unit's workspace may not exist yet, and then `init` would fail or create it, depending on the backend. But the
-    default workspace may be unsupported (`remote`, `cloud`) or access-restricted.
+    If the unit's workspace is missing, `init` there would fail or create it. So the default workspace comes first,
+    although the `remote` and `cloud` backends may not support it, and the credentials may not allow access to it.
     """
     if not _declares_workspace(workdir):
         return workdir.init(*arguments)
@@ -266,8 +265,8 @@ def _init_in_either_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     in_declared = workdir.init(*arguments)
     if in_declared.exit_code == 0:
         return in_declared
-    # Both failed. If the default workspace merely has no state and the unit's workspace exists, the second error is
-    # the one that explains the failure.
+    # Both attempts failed. If the first failed only because the default workspace has no state, and the unit's
+    # workspace exists, report the second error.
     if cannot_create_state(in_default) and not _is_workspace_missing(workdir):
         return in_declared
     return in_default
@@ -306,7 +305,8 @@ def _is_workspace_missing(workdir: Workdir) -> bool:
 def _set_backend_aside(workdir: Workdir) -> Workdir:
     """Move the backend settings that `init` saved, so that no command contacts the backend."""
     (workdir.data / BACKEND_RECORD).replace(workdir.data / REAL_BACKEND_RECORD)
-    return replace(workdir, workspace_exists=False)  # makes `needs_scratch_state` true
+    # `needs_scratch_state` is `not workspace_exists`, so clear this field even if only the state is missing.
+    return replace(workdir, workspace_exists=False)
 
 
 def _use_scratch_state(workdir: Workdir) -> None:
@@ -339,7 +339,7 @@ def _warn_unpinned(workdir: Workdir, locked_before_init: frozenset[str]) -> None
 
 def _tool_variables(unit: ResolvedUnit, context: ExecutionContext) -> dict[str, str]:
     """Return the environment variables that nyl sets. `spec.env` can override only those in `defaults`."""
-    defaults = {**cache_variables(context), **COLLECT_RARELY}  # The latter tunes Go's garbage collector for speed.
+    defaults = {**cache_variables(context), **COLLECT_RARELY}  # `COLLECT_RARELY` tunes Go's garbage collector.
     if len(os.fsencode(context.variables["TMPDIR"])) > _MAX_SOCKET_DIRECTORY:
         defaults["PLUGIN_UNIX_SOCKET_DIR"] = "/tmp"
     variables = {name: value for name, value in defaults.items() if name not in context.variables}

@@ -4,7 +4,8 @@ Claims compare these names to keep two units from managing one state. `state_nam
 settings, and removes credentials. `declared_state` finds those settings before the unit runs. In increasing order of
 precedence, they come from environment variables, the backend block, `spec.backendFiles` and `spec.backend`.
 
-A setting such as `key = var.key` or `{fromUnit: ...}` has no value until run time, so the state has no name yet.
+A known setting is a string, and a missing setting is None. Any other value means *unknown until run time*, such as
+`NOT_LITERAL` for `key = var.key`, or a reference like `{fromUnit: ...}`. The state then has no name yet.
 """
 
 import posixpath
@@ -26,7 +27,6 @@ _VARIABLE_PREFIX = {"cloud": "TF_CLOUD_", "http": "TF_HTTP_", "kubernetes": "KUB
 """These backends read a missing setting from the environment variable with this prefix and the setting's name."""
 _POSTGRES_VARIABLES = {"host": "PGHOST", "dbname": "PGDATABASE", "user": "PGUSER"}
 _POSTGRES_DEFAULTS = {"conn_str": "postgres://", "port": "5432"}
-"""The PostgreSQL client's variables and defaults. They affect only the `pg` backend."""
 SERVER_VARIABLES: Mapping[str, Mapping[str, tuple[str, ...]]] = {
     "azurerm": {"environment": ("ARM_ENVIRONMENT",), "metadata_host": ("ARM_METADATA_HOSTNAME", "ARM_METADATA_HOST")},
     "gcs": {"storage_custom_endpoint": ("GOOGLE_BACKEND_STORAGE_CUSTOM_ENDPOINT", "GOOGLE_STORAGE_CUSTOM_ENDPOINT")},
@@ -36,7 +36,11 @@ SERVER_VARIABLES: Mapping[str, Mapping[str, tuple[str, ...]]] = {
         "region": ("AWS_REGION", "AWS_DEFAULT_REGION"),
     },
 }
-"""Backend -> setting -> the variables that point it at a non-default server, in order of precedence."""
+"""Backend -> setting -> the variables that select a non-default server, in order of precedence.
+
+Such a variable counts only if `spec.env` lists its exact name. A common pattern such as `AWS_*` matches
+`AWS_ENDPOINT_URL`, so counting patterns would make nearly every state's location unknown until run time.
+"""
 _PARTITION = re.compile(r"(cn|eusc|us-gov|[a-z]+-iso[a-z]?)-")
 """The prefix of an AWS region whose bucket names are separate from those of the commercial regions."""
 _POSTGRES_KEYWORD = re.compile(r"(\w+)\s*=\s*('(?:\\.|[^'\\])*'|\S*)")
@@ -112,13 +116,13 @@ def _format_name(backend: str, values: Mapping[str, str], defaults: Mapping[str,
 
 
 def state_location(backend: Backend, variables: Mapping[str, str]) -> Mapping[str, Any]:
-    """Return the settings that locate a state. They may contain credentials.
+    """Return a state's location, for checking whether an environment variable such as `PGHOST` would change it.
 
-    To test whether `PGHOST` selects another state, compare the results with and without it in `variables`.
-    PostgreSQL's defaults are included, so that `PGPORT=5432` makes no difference.
+    Unlike a state's name, the result may contain credentials. Every variable in `variables` counts as listed.
     """
     from_variables = settings_from_variables(backend.type, variables, variables.get)
     non_empty = {name: value for name, value in from_variables.items() if value}
+    # With PostgreSQL's defaults, `PGPORT=5432` is the same as no `PGPORT`. Other backends ignore these two settings.
     settings = {**_POSTGRES_DEFAULTS, **non_empty, **backend.settings}
     return _normalized_location(backend.type, settings, STATE_LOCATION.get(backend.type, {}))
 
@@ -129,9 +133,10 @@ def required_settings(backend: str) -> list[str]:
 
 
 def declared_state(program: str, spec: Mapping[str, Any], source: ClaimSource) -> tuple[str] | None:
-    """Return the name of a unit's state as its only claim, or None if the name depends on run-time values."""
+    """Return a unit's only claim, its state's name, or None if that is unknown. `program` is `terraform` or `tofu`."""
     if spec.get("terragrunt"):  # Terragrunt configures the backend when it runs.
         return None
+    # `source.paths[SOURCE]` is the Git tree and the directory of the unit's root module.
     block = read_module(*source.paths[SOURCE], program).backend if SOURCE in source.paths else None
     backend = block.name if block else spec.get("backendType")
     overrides = spec.get("backend", {})
@@ -210,7 +215,7 @@ def _complete_url(url: re.Match[str], settings: Mapping[str, Any]) -> str | None
 
 
 def _connection_values_to_add(present: Mapping[str, str], settings: Mapping[str, Any]) -> dict[str, str] | None:
-    # PostgreSQL uses the database that is named after the user, unless another one is set.
+    # If no database is set, PostgreSQL uses the user's name as the database name.
     available = {**settings, "dbname": settings.get("dbname") or present.get("user") or settings.get("user")}
     missing = [name for name in ("host", "port", "dbname") if not present.get(name)]
     added = {name: available[name] for name in missing if available.get(name)}
@@ -218,7 +223,7 @@ def _connection_values_to_add(present: Mapping[str, str], settings: Mapping[str,
 
 
 def _s3_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the endpoint or else the AWS partition, because a bucket's name is unique only within these."""
+    """Return the endpoint and the AWS partition, because buckets on different servers can have the same name."""
     endpoint = _nested_setting(settings, "endpoints.s3") or settings.get("endpoint") or ""
     region = "" if endpoint else (settings.get("region") or "")
     if isinstance(region, str):
@@ -259,12 +264,7 @@ def listed_variables(spec: Mapping[str, Any]) -> set[str]:
 
 
 def settings_from_variables(backend: str, listed: Collection[str], value_of: Callable[[str], Any]) -> dict[str, Any]:
-    """Return the backend settings that come from environment variables.
-
-    One of the `SERVER_VARIABLES` is used only if it is `listed` by name in `spec.env`. A pattern such as `AWS_*` does
-    not count. It is common and matches `AWS_ENDPOINT_URL`, whose value only the runner has, so nearly every state's
-    location would be unknown until run time.
-    """
+    """Return the backend settings from environment variables. `listed` has the `SERVER_VARIABLES` that count."""
     settings = {setting: value_of(name) for setting, name in _variables_by_setting(backend).items()}
     for setting, names in SERVER_VARIABLES.get(backend, {}).items():
         settings[setting] = next(filter(None, (value_of(name) for name in names if name in listed)), None)

@@ -8,12 +8,12 @@ script, `relay.py`, in place of the tool. For a plan, each of these programs sta
     relay plan                records the call, as a `_Call`
     tofu plan
 
-The record shows whether the tool ran at all, and whether a failure was the tool's or Terragrunt's. The relay can also
-give the tool another command than Terragrunt's:
+The record shows whether the tool ran at all, and whether the tool or Terragrunt caused a failure. Terragrunt and the
+tool usually run the same command, but the relay can replace or drop the tool's command:
 
-    To                            Terragrunt runs    The tool runs
-    tear down                     destroy's hooks    apply, with the saved destroy plan
-    retry `init` with mocks       plan               only the `init` that Terragrunt starts before a plan
+    Operation                     Terragrunt's command    The tool's command
+    apply a destroy plan          destroy                 apply
+    retry `init` with mocks       plan                    none, except the `init` that Terragrunt runs before a plan
 
 nyl's other commands, such as `show` and `state pull`, run the tool directly, in the directory and with the environment
 that Terragrunt gave it last. They trigger no hooks and read no dependencies.
@@ -87,7 +87,7 @@ class TerragruntSession:
 
     1. The constructor checks the configuration and installs the relay. It raises TerraformError or OSError.
     2. Call `run` for `init`, `plan` and `apply`, in this order. An apply reuses the inputs of the plan.
-    3. After a failed `run`, call `tidy` to clean up the output, and then `failure` for Terragrunt's error, if any.
+    3. After a failed `run`, call `tidy` to clean up the output. Then call `failure` to get Terragrunt's error, if any.
     """
 
     def __init__(self, unit: ResolvedUnit, context: ExecutionContext, binary: Binary, directory: Path) -> None:
@@ -115,7 +115,7 @@ class TerragruntSession:
         self._terragrunt_failed = False
         """Whether the last command failed in Terragrunt or a hook, and not in the tool."""
         self._relay = self._relay_directory / binary.program
-        # Pass these as options, because a Terragrunt that a hook or provisioner runs would inherit variables.
+        # Use options, because a hook or provisioner that runs its own Terragrunt would inherit environment variables.
         paths = {"tf-path": self._relay, "working-dir": directory, "download-dir": directory / relay.CACHE}
         self._options = [f"--{name}={path}" for name, path in paths.items()]
         self.mocks = MockFiles(self.config, self._root, context)
@@ -127,14 +127,14 @@ class TerragruntSession:
     def run(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> ToolResult:
         """Run `init`, `plan` or `apply`, and return the tool's exit code unless Terragrunt or a hook failed.
 
-        `variables` are environment variables. Raises TerraformError if Terragrunt skipped the tool, changed the plan's
-        mode, or used settings that do not match the previous command's.
+        `variables` are environment variables. Raises TerraformError if Terragrunt skipped the tool, added an option
+        such as `-destroy` to a plan, or changed the workspace or the input variables since the previous command.
         """
         tool_command, *options = arguments
         if tool_command == "plan":
             self._has_destroy_plan = "-destroy" in options
         terragrunt_command = "destroy" if tool_command == "apply" and self._has_destroy_plan else tool_command
-        previous_workspace = self._workspace  # Running the command replaces `self.variables`, which select it.
+        previous_workspace = self._workspace  # The command can change the workspace.
         if tool_command == "init":
             result, call = self._run_init(arguments, variables, run_process)
         elif tool_command == "apply":
@@ -162,18 +162,19 @@ class TerragruntSession:
         result, call = self._run_recorded(run_process, self._invocation(arguments, variables, "init"))
         failed_before_tool = call is None and result.exit_code == 1
         if failed_before_tool and self._dependency_outputs():
-            # Terragrunt has read a dependency, which may lack an output. Its `mock_outputs` are often allowed only for
-            # `plan`, so request that, but do not let the tool run it.
+            # A dependency may lack an output, and its `mock_outputs` are often allowed only for `plan`. So let
+            # Terragrunt run `plan`, which starts with `init`. The relay drops the plan itself.
             return self._run_recorded(run_process, self._invocation(["plan"], variables, tool_command=None))
         return result, call
 
     def _run_apply(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
-        # Pass the plan's inputs again. Terragrunt keeps them, so one such as `timestamp()` still matches the plan.
+        # Terragrunt does not override a `TF_VAR_` variable. Pass the plan's values, so that `timestamp()` is the same.
         planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
-        may_differ = shared_variables(self.config)  # from the plan's, such as a token that is new for each command
-        forbidden_options = STOPPING  # such as -target
-        comparison = {"is_teardown": self._has_destroy_plan, "shared": may_differ, "options": forbidden_options}
-        invocation = self._invocation(arguments, {**variables, **planned_inputs}, "apply", saved_plan=comparison)
+        may_differ = shared_variables(self.config)  # variables such as a token that is new for each command
+        forbidden_options = STOPPING  # options such as -target, which an apply must not add to its plan
+        # The relay compares the apply with its plan, using these settings.
+        plan_check = {"is_teardown": self._has_destroy_plan, "shared": may_differ, "options": forbidden_options}
+        invocation = self._invocation(arguments, {**variables, **planned_inputs}, "apply", saved_plan=plan_check)
         return self._run_recorded(run_process, invocation)
 
     def _tool_result(self, command: str, options: Sequence[str], result: ToolResult, call: _Call | None) -> ToolResult:
@@ -195,7 +196,7 @@ class TerragruntSession:
     def check_not_excluded(self, command: str) -> None:
         """Raise TerraformError if an `exclude` block skips `command`, which is `apply` or `destroy`.
 
-        `terragrunt run --all` obeys such a block, but nyl's run of a single unit obeys only one with `no_run`.
+        nyl runs a single unit, for which Terragrunt itself ignores the block unless the block sets `no_run`.
         """
         if not (self.config.blocks("exclude") or self.config.unread):  # a file that nyl cannot read may have a block
             return
@@ -225,12 +226,13 @@ class TerragruntSession:
     def tidy(self, result: ToolResult) -> ToolResult:
         """Return a result whose last lines have paths from the repository root, and each error only once."""
         lines = [line.replace(f"{self._root}/", "") for line in result.last_lines]
-        end = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
-        # Drop Terragrunt's summary if it repeats the tool's error: it quotes the command line, which can contain the
-        # backend's password. Keep it after a hook's plain error, because only the summary identifies the hook.
-        error_starts = "Error: " if self._terragrunt_failed else ERROR_STARTS  # The latter include "Failed to ".
-        is_repeated = any(line.startswith(error_starts) for line in lines[:end])
-        return replace(result, last_lines=tuple(lines[:end] if is_repeated else lines))
+        summary_start = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
+        # Drop Terragrunt's summary if it repeats an error, because the summary can quote the backend's password.
+        # The tool's errors start with `Error` or `Failed to`. If a hook failed, a line such as `Failed to connect` does
+        # not count, because only the summary identifies the hook.
+        error_starts = "Error: " if self._terragrunt_failed else ERROR_STARTS
+        is_repeated = any(line.startswith(error_starts) for line in lines[:summary_start])
+        return replace(result, last_lines=tuple(lines[:summary_start] if is_repeated else lines))
 
     def failure(self, command: str, result: ToolResult) -> TerraformError | None:
         """Return the error of the last command if Terragrunt or a hook caused it, and not the tool."""
@@ -266,10 +268,7 @@ class TerragruntSession:
             )
 
     def dependency_states(self) -> Iterator[Mapping[str, Any]]:
-        """Yield each dependency's outputs that Terragrunt has read, in the format of a Terraform state.
-
-        The caller masks the sensitive ones, because they lose that mark when Terragrunt passes them as inputs.
-        """
+        """Yield each dependency's outputs that Terragrunt has read, as a Terraform state, for masking."""
         yield from ({"outputs": outputs} for outputs in self._dependency_outputs().values())
 
     @property
@@ -281,16 +280,16 @@ class TerragruntSession:
     ) -> NativeCommand:
         """Build `terragrunt run -- ARGUMENTS`.
 
-        Terragrunt passes `arguments` on to the relay, which replaces their first word with `tool_command`, such as
-        `destroy` with `apply`. If `tool_command` is None, the relay only records the call.
+        `arguments` starts with Terragrunt's command. The relay runs the tool with `tool_command` in its place. If
+        `tool_command` is None, the relay records the call without running the tool.
         """
         environment = {**self._context.variables, **variables}
         paths = {"tool": str(self._binary.path), "records": str(self._relay_directory), "root": str(self._root)}
-        # The relay recognizes nyl's call by its first word. `init` needs its first option too, because Terragrunt may
-        # also run a plain `init` for a dependency.
-        first_words = arguments[: 2 if tool_command == "init" else 1]
+        # Terragrunt calls the relay several times, and the `expected` words identify the call that nyl requested. For
+        # `init`, they include the first option, because Terragrunt may also run a plain `init` for a dependency.
+        expected = arguments[: 2 if tool_command == "init" else 1]
         relay_variables = {
-            relay.SETTINGS: json.dumps({**paths, **relay_settings, "expected": first_words, "command": tool_command}),
+            relay.SETTINGS: json.dumps({**paths, **relay_settings, "expected": expected, "command": tool_command}),
             # `bin` has the Python interpreter that runs the relay.
             "PATH": f"{environment.get('PATH', os.defpath)}{os.pathsep}{self._relay_directory / 'bin'}",
             "TG_LOG_LEVEL": environment.get("TG_LOG_LEVEL", "error"),
