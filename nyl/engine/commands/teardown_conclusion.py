@@ -1,7 +1,8 @@
 """Build the transition commit and the report of a finished `nyl teardown`.
 
-Suppose that a reconcile died after it deployed `app`, and `nyl teardown --unit db` runs next. The commit and the report
-then list both the teardown of `db` and the imported result of `app`. `ledger.takeover` describes such imports.
+Suppose that a reconcile died after it deployed `app`, and that `nyl teardown --unit db` runs next. The teardown imports
+the dead run's result for `app`, and `ledger.takeover` records that import. The commit (`transition`) and the report
+(`section`) then list both `db` and `app`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -41,7 +42,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     facts: RunFacts
     ledger: Ledger
     outcome: RunOutcome
-    """The teardowns that were started ("dispatched"), and how they ended."""
+    """The teardowns that were started (`dispatched`), and how they ended."""
     deletions: Deletions
     """The result of each unit's removal, even if it needed no teardown or could not start."""
     named: frozenset[str]
@@ -50,11 +51,11 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     details: Mapping[str, object] = {}
     """More fields for the commit's summary, such as `sourceOverride` if this teardown has --source."""
     rerun_command: CommandLine | None = None
-    """The same `nyl teardown` command. Warnings suggest it, as a reconcile would lack its options and deploy too."""
+    """The same `nyl teardown` command, for warnings to suggest. A reconcile would lack its options, and also deploy."""
     redeploy: CommandLine | None = None
     """The command that deploys the environment again."""
     override: SourceOverride | None = None
-    """Set if an earlier run, even a dead one, chose the deployed commit with --source, as a rollback does."""
+    """Set if an earlier run chose the deployed commit with --source, as a rollback does. That run may be a dead run."""
 
     @cached_property
     def units(self) -> tuple[UnitReport, ...]:
@@ -71,24 +72,23 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     @property
     def consumption(self) -> Consumption:
-        """The refs of dead runs to delete, or to keep because they have a result of an uncertain unit."""
+        """The dead runs' refs to delete. A copy of a ref is kept if `nyl recover` may need one of its results."""
         return consumed_refs(self.ledger, self.facts.run)
 
     @property
     def unit_kinds(self) -> Mapping[str, Kind]:
-        """Each recorded unit's kind. If someone holds a unit while the run ends, the run records its kind too."""
+        """Each recorded unit's kind. The run needs it to record a hold that is placed after the transition is built."""
         desired = self.ledger.snapshot.desired
         return {name: (doc.unit.api_version, doc.unit.kind) for name, doc in desired.items()}
 
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Build the transition, which is empty if nothing changed."""
-        # Record the holds that were placed during the run. A teardown reads no declarations, so it knows no kinds.
+        # Record the holds that were placed during the run. `kinds` is empty, because a teardown reads no declarations.
         self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, kinds={}))
         takeover = self.ledger.takeover
         body = summary(self.units, sorted(takeover.recovered), sorted(takeover.imported), self._summary_details)
         transition = ledger_transition(self.ledger, self.facts, self.units, body, runner, evaluated_at)
-        # If no unit changed, leave the environment's record as it is too.
-        if not transition.desired:
+        if not transition.desired:  # No unit changed, so the environment's record does not change either.
             return transition
         return replace(transition, environment=self._environment_record())
 
@@ -100,8 +100,8 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
             units=self.units,
             run=self.facts.run,
             source=self.facts.source_commit,
-            imported=tuple(sorted(takeover.imported)),  # the units that got a receipt from a dead run
-            recovered=tuple(sorted(takeover.recovered)),  # those that it left uncertain
+            imported=tuple(sorted(takeover.imported)),  # the units whose receipt comes from a dead run
+            recovered=tuple(sorted(takeover.recovered)),  # the units that a dead run left uncertain
             details=self._summary_details,
             diagnostics=(*self._warnings(), *extra),
             redeploy=self.redeploy,
@@ -110,7 +110,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     def _warnings(self) -> Iterator[Diagnostic]:
         environment = self.facts.environment
         yield from self.ledger.takeover.warnings
-        # Each of these removed units resembles another unit, as after a rename without `movedFrom`.
+        # Warn about each removed unit that resembles another unit, because it may be a rename without `movedFrom`.
         for name in self.ledger.look_alikes:
             yield moved_warning(self.ledger, name)
         yield from deletion_warnings(environment, self.deletions, self.rerun_command)
@@ -120,22 +120,22 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     def _environment_record(self) -> EnvironmentRecord | None:
         """Return the environment's new record, or None to keep the stored one."""
-        # If a dead reconcile of another commit was imported, the record gets that source commit.
-        updated = imported_record(self.ledger, self.override)
-        latest = updated or self.ledger.snapshot.environment_record
-        # A unit that is in the state only for its hold has no `uid`, and no resources.
+        # This is None unless the run imported a dead reconcile that deployed another source commit.
+        with_imported_commit = imported_record(self.ledger, self.override)
+        record = with_imported_commit or self.ledger.snapshot.environment_record
+        # A held unit is recorded even if it is not deployed, but only a deployed unit has a `uid`.
         is_fully_torn_down = not any(document.unit.uid for document in self.ledger.recorded.values())
-        if is_fully_torn_down and latest is not None and latest.former_units:
-            return _without_restorable_units(latest)
-        return updated
+        if is_fully_torn_down and record is not None and record.former_units:
+            return _without_restorable_units(record)
+        return with_imported_commit
 
     @cached_property
     def _summary_details(self) -> dict[str, object]:
         takeover = self.ledger.takeover
         details: dict[str, object] = {"requested": {"by": self.requested.by, "reason": self.requested.reason}}
-        held_requests = [name for name in sorted(self.named) if self._is_held_with_request(name)]
-        if held_requests:
-            details["teardownRequested"] = held_requests
+        delayed_by_hold = [name for name in sorted(self.named) if self._is_teardown_delayed_by_hold(name)]
+        if delayed_by_hold:
+            details["teardownRequested"] = delayed_by_hold
         details.update(self.details)
         details.update(describe_breaks(takeover.breaks))  # the leases that `nyl lease break` ended
         details.update(audit_details(self.facts, self.outcome.ended, takeover.approvals))
@@ -144,7 +144,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
             details["held"] = sorted(self.ledger.holds)
         return details
 
-    def _is_held_with_request(self, name: str) -> bool:
+    def _is_teardown_delayed_by_hold(self, name: str) -> bool:
         document = self.ledger.desired_of(name)
         if document is None:
             return False
@@ -162,12 +162,12 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         document = ledger.desired_of(name) or ledger.snapshot.desired.get(name)
         kind = document.unit.kind if document else ""
         observed = ledger.observed_of(name)
-        if name in ledger.dropped:  # its records are deleted, so there is no receipt to report
+        if name in ledger.dropped:  # This run deletes the unit's records, so there is no receipt to report.
             report = dead_run_row(name, kind, observed, fallback=Result.REMOVED, has_new_receipt=False)
         else:
             has_receipt = observed is not None and observed.receipt is not None
             has_new_receipt = has_receipt and name in ledger.takeover.imported
-            # The fallback is for a unit that the dead run left with neither a condition nor a new receipt.
+            # `fallback` is the result if the dead run left the unit with neither a condition nor a new receipt.
             report = dead_run_row(
                 name, kind, observed, fallback=Result.PENDING_TEARDOWN, has_new_receipt=has_new_receipt
             )
@@ -177,16 +177,16 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
 
 def _without_restorable_units(record: EnvironmentRecord) -> EnvironmentRecord:
-    """Forget the units that were removed without a teardown, except those that moved to another environment.
+    """Forget the removed units, except those that moved to another environment, where their consumers must find them.
 
-    Suppose that the script `seed` was removed, and an older commit declares it again. nyl normally restores its receipt
-    from `former_units`. After all other units have been torn down, `seed` must run again instead.
+    Suppose that the script `seed` was removed without a teardown. If a commit declares `seed` again, nyl normally finds
+    its receipt through `former_units`. Once all other units are torn down, `seed` must run again instead.
     """
     return replace(record, former_units=tuple(former for former in record.former_units if former.moved_to))
 
 
 def _ok_if_held(unit: UnitReport) -> UnitReport:
-    """Treat a held unit as successful, because recording the request is all that a teardown can do."""
+    """Treat a held unit as successful, because recording the request is all that the command can do during a hold."""
     if unit.verdict is Result.HELD:
         return replace(unit, exit=Exit.OK)
     return unit

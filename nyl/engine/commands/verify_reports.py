@@ -1,8 +1,8 @@
 """Word the warnings and errors of `nyl verify`. See docs/operations/drift.md.
 
-For a drifted unit, `verify_drift_warning` says what the next reconcile will do, and how to keep or discard the change.
-A failed *health check*, such as a Terraform `check` block, is only a warning. A driver that could not finish causes
-an error. A `Phrase` has one wording for terminals, and another for GitHub workflows.
+For a drifted unit, `verify_drift_warning` reports what the next reconcile will do (`_next_action`), and how to keep or
+discard the change (`_drift_fix`). A failed *health check*, such as a Terraform `check` block, is also a warning.
+A `Sentence` joins its arguments into a string. A `Phrase` among them has another wording for GitHub workflows.
 """
 
 from collections.abc import Iterator
@@ -33,24 +33,24 @@ class DriftedUnit(Struct, frozen=True):
     document: DesiredUnit
     detail: str
     safe: bool
-    """Whether its execution is safe to repeat, as that of an idempotent Command is."""
+    """Whether the unit is safe to run again, like an idempotent Command."""
     repair: DriftRepair
     """The environment's `driftRepair` setting: whether a reconcile repairs drift automatically."""
     policy: ApprovalPolicy | None = None
     """The `approval` setting that applies to the unit, or None if it has none."""
     repaired: bool = False
-    """Whether a person tried to repair it with `nyl exec`. It then runs once approved, whatever `driftRepair` is."""
+    """Whether a person has changed the unit with `nyl exec`. The unit may still have drift."""
     has_plan: bool = False
-    """Whether its driver reports a change digest, with which a person can approve the plan."""
+    """Whether the unit's driver reports a change digest, with which a person can approve the plan."""
 
     @property
     def needs_approval(self) -> bool:
-        """Whether it runs again only with an approval."""
+        """Whether the unit runs again only with an approval."""
         return not self.safe or self.policy is not None
 
 
 def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
-    """Build NYL-VERIFY-DRIFT, including the next reconcile's action."""
+    """Warn that a unit has drifted, as in "unit db drifted; automatic repair is disabled (driftRepair: manual)"."""
     unit = drifted.document.unit.name
     detail = f": {drifted.detail}" if drifted.detail else ""
     return Diagnostic(
@@ -64,21 +64,21 @@ def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
 
 
 def failed_check_warnings(environment: str, report: UnitReport) -> Iterator[Diagnostic]:
-    """Build NYL-VERIFY-CHECK for each message of a unit's failed health checks."""
-    # If the unit could not be verified, its checks come from the state, which has their names but no messages.
-    is_inconclusive = report.verdict in INCONCLUSIVE_FINDINGS
-    ending_without_text = " in an earlier verification, and could not run again" if is_inconclusive else ""
+    """Warn about each failed health check, as in "`check.api` of unit web failed: the API returned 503"."""
+    # If the unit could not be verified, `failed_checks` comes from nyl's state, which stores names but no messages.
+    could_not_verify = report.verdict in INCONCLUSIVE_FINDINGS
+    default_explanation = " in an earlier verification, and could not run again" if could_not_verify else ""
     fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
-    for name, texts in sorted(report.failed_checks.items()):
-        endings = [f": {' '.join(text.split())}" for text in texts]
-        for ending in endings or [ending_without_text]:
-            message = f"`{name}` of unit {report.unit} failed{ending}"
+    for name, check_messages in sorted(report.failed_checks.items()):
+        explanations = [f": {' '.join(check_message.split())}" for check_message in check_messages]
+        for explanation in explanations or [default_explanation]:
+            message = f"`{name}` of unit {report.unit} failed{explanation}"
             yield Diagnostic(Code.VERIFY_CHECK, message, fix, Severity.WARNING, environment, report.unit)
 
 
 def unconfirmed_drift_warning(environment: str, report: UnitReport, drift: str) -> Diagnostic:
-    """Build NYL-VERIFY-DRIFT for drift that an earlier verification recorded."""
-    detail = "" if drift == DRIFTED else f" ({drift})"  # drift without a description is just "drifted"
+    """Warn that a unit which could not be verified had drift earlier. `drift` is the recorded description."""
+    detail = "" if drift == DRIFTED else f" ({drift})"  # `DRIFTED` means that there is no description.
     cause = "the check failed" if report.verdict is Finding.ERROR else report.detail
     return Diagnostic(
         Code.VERIFY_DRIFT,
@@ -94,7 +94,7 @@ def with_pause(environment_report: EnvironmentReport, environment: Environment, 
     """Add the warning that the environment is paused."""
     name = environment_report.environment
     fix = resume_step(environment)
-    if pause.current_commit is not None:  # all units were deployed from the restored commit, or a later hotfix
+    if pause.current_commit is not None:  # All units were deployed from this commit, and not only some of them.
         redeploy = command("reconcile", name, source=pause.current_commit[:12], no_destroy=True)
         fix = Sentence("to deploy the same commit again, run ", redeploy, "; to end the pause, ", fix)
     return replace(
@@ -103,7 +103,7 @@ def with_pause(environment_report: EnvironmentReport, environment: Environment, 
 
 
 def verify_failed(environment: str, unit: str, why: str) -> Diagnostic:
-    """Build NYL-VERIFY-FAILED."""
+    """Return the error for a unit whose driver could not finish the verification."""
     from nyl.units.remedies import remedy
 
     return Diagnostic(
@@ -117,7 +117,7 @@ def verify_failed(environment: str, unit: str, why: str) -> Diagnostic:
 
 
 def verify_withheld(environment: str, unit: str, why: str) -> Diagnostic:
-    """Build NYL-VERIFY-WITHHELD."""
+    """Warn that a unit needs a secret of its GitHub environment, while the drift job runs outside that environment."""
     return Diagnostic(
         Code.VERIFY_WITHHELD,
         f"unit {unit} was not verified, because this job does not receive the GitHub environment's secrets: {why}",
@@ -145,26 +145,26 @@ def _next_action(drifted: DriftedUnit) -> str:
 
 
 def _drift_fix(drifted: DriftedUnit) -> str:
-    """Explain how to keep a manual change, and how to discard it."""
+    """Return advice of the form "to keep the change, ...; to discard the change, revert it manually ..., or ..."."""
     environment = drifted.environment
     unit = drifted.document.unit.name
     if drifted.document.lifecycle is LifecycleState.HELD:
         resume = command("resume", environment, unit=unit)
         return Sentence(_KEEP_CHANGE, " first; run ", resume, " to allow the repair")
-    # The options, such as --approve, that a person must grant before a reconcile repairs the unit.
-    options_to_grant = NeededOptions(
+    # After `nyl exec`, an approval is enough to run the unit, so even `driftRepair: manual` needs no --reapply.
+    reconcile_options = NeededOptions(
         approval=drifted.needs_approval,
         reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,
         has_plan=drifted.has_plan,
         inputs_digest=drifted.document.execution_key,
     )
-    repair_step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=options_to_grant))
+    how_to_reconcile = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=reconcile_options))
     verify = Phrase(Sentence(command("verify", environment)), in_workflow="the drift check")
-    or_discard = Sentence("; to discard the change, revert it manually and run ", verify, " again, or ", repair_step)
-    # With manual repair, no reconcile overwrites the change unasked, so it needs no hold. A hold would also stop the
-    # environments that CI deploys after this one.
+    discard = Sentence("; to discard the change, revert it manually and run ", verify, " again, or ", how_to_reconcile)
+    # With `driftRepair: manual`, no reconcile repairs the drift automatically, so do not advise a hold. A hold would
+    # stop the environments that CI deploys after this one.
     if drifted.repair is DriftRepair.MANUAL:
-        return Sentence(_KEEP_CHANGE, or_discard)
-    hold = command("hold", environment, unit=unit, reason=REASON)
-    finish = "; after that merge, resume the unit, check its plan and deploy it"
-    return Sentence(_KEEP_CHANGE, ", and until that is merged, hold the unit: run ", hold, finish, or_discard)
+        return Sentence(_KEEP_CHANGE, discard)
+    hold = command("hold", environment, unit=unit, reason=REASON)  # `REASON` is the placeholder "<text>".
+    then_resume = "; after that merge, resume the unit, check its plan and deploy it"
+    return Sentence(_KEEP_CHANGE, ", and until that is merged, hold the unit: run ", hold, then_resume, discard)

@@ -1,14 +1,14 @@
 """Decide what `nyl verify` records in the state, given the drivers' results.
 
-For example, the driver of `db` reports a resized database. That result is a `ReceiptVerification`, and its `report` has
-the `verdict` `Finding.DRIFTED`. The command uses these functions:
+Suppose that the driver of `db` reports a resized database. A `ReceiptVerification` has that `outcome`. Its `report` is
+the unit's row, whose `verdict` is `Finding.DRIFTED`. The command uses these functions:
 
 1. `why_unverified` skips a unit that has no current receipt to compare with its resources.
-2. `unconfirmed_drift` and `with_recorded_health_checks` carry earlier findings over to a unit that was not verified.
-   *Health checks*, such as Terraform's `check` blocks, are the driver's `failed_checks`.
+2. If a unit was not verified, `unconfirmed_drift` and `with_recorded_health_checks` report its earlier findings.
+   A *health check* is a test that the driver runs, such as a Terraform `check` block.
 3. `discard_outdated_results` drops a result if its unit ran in the meantime, because drivers run without the lease.
 4. `to_observations` builds the *observations*, which are the stored documents with a unit's drift and health.
-   `changed_observations` and `changed_attestations` select what to write.
+   `changed_observations` and `changed_attestations` select the documents to write.
 5. `verify_headline` and `verify_summary` build the commit's message.
 """
 
@@ -31,7 +31,7 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import Failed, Verified, VerifyOutcome
 
 _COUNTED_IN_HEADLINE = (Finding.DRIFTED, Finding.ERROR)
-# A `phrased` string has its first wording in JSON and in the state, and `for_people` in terminals and comments.
+# `phrased` gives a string two wordings: the first argument is stored, and `for_people` is displayed.
 NOT_DEPLOYED = phrased("it has no receipt", for_people="it is not deployed yet")
 _DEPLOYED_LIFECYCLES = (LifecycleState.ACTIVE, LifecycleState.HELD)
 INCONCLUSIVE_FINDINGS = (Finding.UNVERIFIED, Finding.ERROR)
@@ -48,10 +48,7 @@ class ReceiptVerification(Struct, frozen=True):
     """What the driver returned: `Verified`, with or without drift, or `Failed` if it could not finish."""
     at: Instant
     upstream: Mapping[str, str] = {}
-    """The ID of the last run of this unit and of each dependency during the verification, by `environment/unit`.
-
-    It is empty unless the unit declares attestations.
-    """
+    """The last run ID of the unit and of each dependency, by `environment/unit`. A newer run outdates attestations."""
     is_withheld: bool = False
     """Whether the verification failed because CI withholds secrets from this job, such as a GitHub environment's."""
 
@@ -68,7 +65,7 @@ class ReceiptVerification(Struct, frozen=True):
 
     @property
     def revoked(self) -> tuple[str, ...]:
-        """The attestations that no longer pass, according to the driver. Those from `nyl attest` are excluded."""
+        """The attestations that no longer pass. A driver cannot revoke external ones, which come from `nyl attest`."""
         revoked = self.outcome.revoked if isinstance(self.outcome, Verified) else ()
         return tuple(name for name in declared_names(self.document.spec, external=False) if name in revoked)
 
@@ -79,20 +76,21 @@ class ReceiptVerification(Struct, frozen=True):
         desired = self.document
         if isinstance(outcome, Failed):
             finding = Finding.UNVERIFIED if self.is_withheld else Finding.ERROR
-            detail = outcome.message
+            summary = outcome.message
             health = None
         else:
             finding = Finding.DRIFTED if outcome.drifted else Finding.CLEAN
-            detail = outcome.detail
+            summary = outcome.detail
             health = outcome.health
         return UnitReport(
             self.unit,
             desired.unit.kind,
             finding,
-            detail=detail,
+            detail=summary,
             run=self.receipt.run,
             receipt="current",
             health=health,
+            # A failure's `message` is its summary, and its `detail` is the tool's whole error output.
             tool_error=outcome.detail if isinstance(outcome, Failed) else "",
             failed_checks=outcome.failed_checks if isinstance(outcome, Verified) else {},
         )
@@ -107,14 +105,14 @@ def why_unverified(desired: DesiredUnit, observed: ObservedUnit | None, *, can_v
         return f"it is {desired.lifecycle.value}"
     if observed.condition is not None:
         return f"it is {observed.condition.state.value}: {observed.condition.reason}"
-    was_started_again = has_attempt(desired, observed)
-    if receipt.execution_key != desired.execution_key or was_started_again:
+    was_started_since_receipt = has_attempt(desired, observed)
+    if receipt.execution_key != desired.execution_key or was_started_since_receipt:
         return phrased("its receipt is out of date", for_people="its latest changes are not deployed")
     return None if can_verify else f"it is {with_article(desired.unit.kind)} that does not support verification"
 
 
 def unconfirmed_drift(units: Sequence[UnitReport], snapshot: StateSnapshot) -> dict[str, str]:
-    """Return the earlier drift's description for each unit that could not be verified, as after a failed repair."""
+    """Return the description of the recorded drift, if any, for each unit that could not be verified this time."""
     names = (report.unit for report in units if _is_deployed_but_inconclusive(report, snapshot))
     return {name: drift for name in names if (drift := drift_of(snapshot.observed.get(name), snapshot))}
 
@@ -131,9 +129,10 @@ def with_recorded_health_checks(report: UnitReport, snapshot: StateSnapshot) -> 
 def discard_outdated_results(
     units: Sequence[UnitReport], verifications: Sequence[ReceiptVerification], snapshot: StateSnapshot
 ) -> tuple[tuple[UnitReport, ...], tuple[ReceiptVerification, ...]]:
-    """Discard results whose receipts changed during verification, and mark those units as unverified.
+    """Return the reports with each outdated unit marked as unverified, and the verifications that are still valid.
 
-    Attestations also describe the unit's dependencies, so they are discarded if one of those has executed.
+    A verification is outdated if the unit's receipt has changed. If it has attestations, a dependency's run also
+    outdates the whole verification, because attestations test a unit together with its dependencies.
     """
     valid = tuple(each for each in verifications if _is_still_valid(each, snapshot))
     outdated = {each.unit for each in verifications} - {each.unit for each in valid}
@@ -193,7 +192,7 @@ def changed_observations(
 
     A stored type that was not found maps to None, which deletes it.
     """
-    if not found:  # the verification failed, so the stored observations remain
+    if not found:  # The verification failed, so the stored observations remain.
         return {}
     changed = {
         kind: new
@@ -218,10 +217,11 @@ def _new_attestations(verification: ReceiptVerification, snapshot: StateSnapshot
     verified_receipt = Subject(verification.document.unit.uid, receipt.execution_key, receipt.run)
     reported = driver_results(verification.attestations, verification.at)
     stored = document_for(snapshot.attestations.get(verification.unit), verified_receipt)
-    if stored is None:  # no stored attestations describe this receipt
+    if stored is None:  # No attestations are stored for this receipt.
         return merge_results(None, verified_receipt, reported)
-    remaining = _without_passes(stored, verification.revoked)
-    updated = merge_results(remaining, verified_receipt, reported) or remaining
+    unrevoked = _without_passes(stored, verification.revoked)
+    # `merge_results` returns None if all reported results are already recorded.
+    updated = merge_results(unrevoked, verified_receipt, reported) or unrevoked
     return None if updated == stored else updated
 
 
@@ -240,7 +240,6 @@ def verify_summary(units: Sequence[UnitReport]) -> dict[str, object]:
 
 
 def _is_still_valid(verification: ReceiptVerification, snapshot: StateSnapshot) -> bool:
-    """Return whether the receipt is unchanged and, if attestations were reported, no dependency has run since."""
     unit = verification.unit
     if not is_receipt_unchanged(verification, snapshot.desired.get(unit), snapshot.observed.get(unit)):
         return False

@@ -1,7 +1,8 @@
 """Build a unit's row in the report of `nyl status`.
 
-A unit's `Resolution` says what the next reconcile would do, but a status must also show what went wrong. If `db` has
-failed and may be retried, its resolution is READY, while its row shows the `UnitState` FAILED and the error.
+Suppose that `db` has failed and may be retried. Its `Resolution` describes what the next reconcile would do, so
+`resolution.status` is READY. The row must show what went wrong, so it has the `UnitState` FAILED, and the
+error as its `detail`. `_state_of` lists the cases in which the row's state differs from the resolution's status.
 """
 
 from collections.abc import Mapping
@@ -45,12 +46,12 @@ def status_row(
         return row
     if state is UnitState.FAILED:
         row = replace(row, category=condition.category, retryable=condition.retryable)
-    # `stop` says why a unit does not proceed. If the next reconcile recovers it, add one anyway to explain the failure.
+    # Reports explain a failure from the row's `stop`. A unit that the next reconcile recovers has none, so add one.
     return replace(row, stop=row.stop or condition_stop(condition, recovers=True))
 
 
 def _state_of(resolution: Resolution, observed: ObservedUnit | None) -> UnitState:
-    """Report a unit as failed, uncertain or drifted even if the next run would fix it."""
+    """Return the state to show. A unit is failed, uncertain or drifted even if the next run would fix that."""
     status = resolution.status
     has_work = status in (DecisionStatus.READY, DecisionStatus.BLOCKED, DecisionStatus.AWAITING_APPROVAL)
     if has_work and is_uncertain(observed):
@@ -64,7 +65,7 @@ def _state_of(resolution: Resolution, observed: ObservedUnit | None) -> UnitStat
 
 
 def _status_detail(resolution: Resolution, observed: ObservedUnit | None, state: UnitState) -> str:
-    """Explain the state of a unit that is not held, and mention any manual change made with `nyl exec`."""
+    """Explain the state of a unit that is not held. If `nyl exec` changed the unit, add a clause about that."""
     condition = observed.condition if observed else None
     repair = repair_of(observed)
     manual_change = describe_repair(repair) if repair else ""
@@ -72,23 +73,23 @@ def _status_detail(resolution: Resolution, observed: ObservedUnit | None, state:
         return Clauses(condition.reason, manual_change)
     reason = _status_reason(resolution, observed, state)
     if resolution.status is DecisionStatus.AWAITING_APPROVAL:
-        return reason  # After `nyl exec`, the reason for the approval normally describes the manual change.
+        return reason  # If the unit awaits approval because of `nyl exec`, the reason already has the manual change.
     return Clauses(reason, manual_change)
 
 
 def _status_reason(resolution: Resolution, observed: ObservedUnit | None, state: UnitState) -> str:
-    """Adapt a reconcile's reason for the unit to `nyl status`. Return "" if the state needs no explanation."""
+    """Return why the unit is in `state`, or "" if the state needs no explanation."""
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
     if state is UnitState.FAILED and condition is not None and condition.retryable:
         return f"{condition.reason}; the next reconcile retries it"
     failed_with_other_inputs = condition is not None and condition.execution_key != resolution.key
     if state is UnitState.AWAITING_APPROVAL and failed_with_other_inputs:
-        # People look for the error in a status, so use the long form: "the last execution failed and may be retried:
-        # ERROR". Reports shorten the clause to "its inputs changed after the last execution failed", unless it is text.
-        retry_clause, *others = clauses_of(resolution.decision.reason)
-        long_form = str(retry_clause)
-        return Clauses(long_form, *others)
+        # The reason's first clause has two wordings. Reports normally show "its inputs changed after the last execution
+        # failed". People look for the error in a status, so use `str` to select the wording that includes the error.
+        first_clause, *other_clauses = clauses_of(resolution.decision.reason)
+        with_error = str(first_clause)
+        return Clauses(with_error, *other_clauses)
     has_never_run = receipt is None and condition is None
     if state is UnitState.READY and has_never_run:
         return ""
@@ -112,7 +113,6 @@ def _receipt_status(name: str, resolution: Resolution, ledger: Ledger) -> str:
 
 
 def _status_attestations(unit: CheckedUnit, ledger: Ledger) -> tuple[AttestationReport, ...]:
-    """Return the attestations that a unit declares or, without any, those that its driver has reported."""
     attestations = ledger.attestations.document_of(unit.name)
     declared = declared_attestation_reports(unit.rendered.spec, attestations, unit.rendered.kind)
     reports = declared or undeclared_reports(ledger.observed_of(unit.name), ledger.snapshot)

@@ -1,11 +1,12 @@
 """Give the scheduler the units to execute, and turn their outcomes into checkpoints.
 
-`Executions` is the scheduler's *agenda* in a reconcile. Suppose that `db` is ready, and that `app` depends on it:
+The scheduler asks an *agenda* which units to start. In a reconcile, the agenda is `Executions`, and its `Resolver`
+decides each unit's status. Suppose that `db` is ready, and that `app` depends on `db`:
 
 1. `ready` returns `db`.
-2. `begin` builds its start record, a `DesiredUnit`. The scheduler stores that in the ledger, and executes `db`.
+2. `begin` builds the start record of `db`, a `DesiredUnit`. The scheduler stores it in the ledger, and executes `db`.
 3. `checkpoint` turns the outcome into a receipt or a condition.
-4. `advance` asks the `Resolver`, which decides each unit's status, and finds that `app` is ready now.
+4. `advance` finds that `app` is ready now.
 5. Once no unit is running, `renew` updates the status of the remaining units.
 """
 
@@ -57,10 +58,10 @@ class Executions(Struct, frozen=True):
     """Whether to start no more units once one awaits approval (--fail-fast)."""
     claims: ClaimGuard | None = None
     probe: Callable[[DesiredUnit, ObservedUnit | None], Claims | Failed] | None = None
-    """For a preview: reads a new unit's claims from its Terraform state, so that it adopts no existing resources."""
+    """In a preview, reads a new unit's claims from its Terraform state, so that existing resources can be refused."""
     is_preview: bool = False
     _replaced_documents: dict[str, DesiredUnit | None] = {}
-    """For each unit, the entry in the ledger that its start record replaces."""
+    """Each unit's `DesiredUnit` from before its start record replaced that document in the ledger."""
     _producer_receipts: dict[str, list[Receipt]] = {}
     """For each unit, the receipts of the producers whose Terraform states it may read, as they were at `begin`."""
 
@@ -70,7 +71,7 @@ class Executions(Struct, frozen=True):
         return self.resolver.ledger
 
     def total(self, ended: Collection[str]) -> int:
-        """Return the number of units in the environment. Unlike a teardown, an execution does not change it."""
+        """Return the number of units, for the progress display. Only an agenda of teardowns needs `ended`."""
         return len(self.units)
 
     def done(self, ended: Collection[str]) -> int:
@@ -105,12 +106,12 @@ class Executions(Struct, frozen=True):
         start_record = self._start_record(unit, resolution, previous, observed)
         start_record, probe_failure = self._reserve_claims(start_record, previous, observed)
         if self.is_preview and not self._is_refused(name):
-            # A failed script may have created resources. Keep a copy of its spec, so that the preview can remove them.
+            # A script may create resources and then fail. Keep its spec, so that the preview can still tear them down.
             start_record = with_teardown_copy(start_record, observed)
         decision = resolution.decision
-        # Combine the unit's approval, if any, with the run's `limit`, such as the reviewed changes of --plan.
+        # `limit` restricts what the unit may change, for example to the changes that were reviewed with --plan.
         permission = with_approval(approval=decision.approval, limit=decision.limit)
-        # After drift or with --reapply, the decision asks the driver to revert manual changes too.
+        # `drifted` makes the driver revert manual changes too. The decision `restores` after drift, or with --reapply.
         receipt = replace(self.ledger.facts_of(name), uid=start_record.unit.uid, drifted=decision.restores)
         input_changes = input_changes_of(unit, resolution, self.ledger)
 
@@ -131,13 +132,13 @@ class Executions(Struct, frozen=True):
     def _start_record(
         self, unit: CheckedUnit, resolution: Resolution, previous: DesiredUnit | None, observed: ObservedUnit | None
     ) -> DesiredUnit:
-        """Return the unit as it is about to run, with the facts that later runs need even if this run is killed."""
+        """Build the start record, with the facts that later runs need even if this run is killed."""
         start_record = records.desired_document(self.facts, unit, resolution, previous)
         # Mark where the spec's values contain GitHub secrets, so that a job without those secrets can still mask them.
         start_record = records.with_secret_ranges(self.facts, start_record)
-        # Add the last success and the attempts since, because the resources of each may exist.
+        # Add the last success and all later attempts, because each of them may have left resources.
         start_record = with_attempts(start_record, previous, observed)
-        # A rollback must not take a unit with `forwardOnly: true` behind the commit of its receipt, so add that commit.
+        # With `forwardOnly: true`, add the commit of the unit's receipt. A rollback must not deploy an older commit.
         previous_commit = forward_only_commit(unit.rendered.spec, previous, observed, unit.driver)
         if previous_commit is not None:
             start_record = replace(start_record, previous_commit=previous_commit)
@@ -146,12 +147,12 @@ class Executions(Struct, frozen=True):
     def _reserve_claims(
         self, start_record: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None
     ) -> tuple[DesiredUnit, Failed | None]:
-        """Return the start record with the claims that it reserves, and the failure if the probe could not read them.
+        """Return the start record with the unit's claims. The second value is the probe's failure, if any.
 
-        `claims.request` keeps its answer as a `Request`. Suppose that `db` wants the Terraform state `db.tfstate`:
+        Suppose that `db` wants the Terraform state `db.tfstate`. The answer to that request stays in `claims.requests`:
 
-        * If no other unit owns it, the start record reserves it, and `checkpoint` later stores it with the result.
-        * If `prod/db` owns it, nothing new is reserved. `execute` reads the refusal, and fails without any effect.
+        * If no other unit owns the resource, the start record reserves it. `checkpoint` adds the claim to the result.
+        * If `prod/db` owns it, nothing new is reserved. `execute` finds the refusal, and fails without effects.
         """
         probed = self.probe(start_record, observed) if self.probe else None
         if isinstance(probed, Failed):
@@ -171,11 +172,7 @@ class Executions(Struct, frozen=True):
         return request is not None and request.error is not None
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
-        """Return an execution's result with its claims.
-
-        If the unit failed before any effect, this also changes the ledger: it replaces the start record with a document
-        that does not count this attempt.
-        """
+        """Return an execution's result. If it failed without effects, also undo its start record in the ledger."""
         name = ended.unit
         result = self._receipt_or_condition(ended)
         request = self._claim_request(name)
@@ -192,13 +189,13 @@ class Executions(Struct, frozen=True):
         if isinstance(outcome, Succeeded):
             return self._success(ended, outcome)
         assert isinstance(outcome, Failed | Uncertain)
-        earlier = self.ledger.results.get(ended.unit)
+        earlier_result = self.ledger.results.get(ended.unit)
         observed = self.ledger.observed_of(ended.unit)
         condition = records.condition_checkpoint(self.facts, ended.started.document, outcome, observed, ended.ended_at)
-        if earlier is None:
+        if earlier_result is None:
             return condition
-        # This checkpoint replaces an earlier one of the same run, whose artifacts are not in the state yet.
-        return replace(condition, artifacts=earlier.artifacts, attestations=earlier.attestations)
+        # The unit already has a result in this run. Keep its artifacts, because they are not in nyl's state yet.
+        return replace(condition, artifacts=earlier_result.artifacts, attestations=earlier_result.attestations)
 
     def _success(self, ended: Ended, outcome: Succeeded) -> Checkpoint:
         started = ended.started
@@ -209,7 +206,7 @@ class Executions(Struct, frozen=True):
         if not is_terraform(started.unit.rendered):
             return result
         # Other units may read this Terraform state. Record when its outputs last changed and when a resource was last
-        # replaced, which decides whether they run again.
+        # replaced, because those two facts decide whether the readers run again.
         name = ended.unit
         receipt = result.observed.receipt
         assert receipt is not None
@@ -221,7 +218,7 @@ class Executions(Struct, frozen=True):
 
     def advance(self, name: str) -> Unblocked:
         """Decide again on a unit and on the consumers that waited only for it, and return those that can continue."""
-        # If deciding on a consumer needs slow work, such as a `fingerprint` program, defer that to a worker thread.
+        # Deciding on a consumer may need slow work, such as a `fingerprint` program. The scheduler runs it in a thread.
         decisions, slow_work = self.resolver.advance(name)
         unblocked = Unblocked(deferred=slow_work)
         for unit, decision in decisions.items():
@@ -232,7 +229,7 @@ class Executions(Struct, frozen=True):
             if decision.status is DecisionStatus.READY:
                 unblocked.ready.append(unit)
             elif decision.status is DecisionStatus.AWAITING_APPROVAL:
-                unblocked.stops = self.stops_at_waits  # tells the scheduler to start no more units
+                unblocked.stops = self.stops_at_waits  # With --fail-fast, the scheduler starts no more units.
         return unblocked
 
     def renew(self, names: Iterable[str]) -> None:
@@ -254,8 +251,8 @@ def resolve_again(resolver: Resolver, outcome: RunOutcome, ledger: Ledger) -> No
 
 
 def _with_claims(observed: ObservedUnit, request: Request, outcome: AnyOutcome) -> ObservedUnit:
-    """Store the claims that a unit wanted, if it may have created their resources."""
-    observed = request.with_owner_in_condition(observed)  # only if the claims were refused
+    """Add the wanted claims if the unit may have created their resources. If they were refused, add their owner."""
+    observed = request.with_owner_in_condition(observed)
     if _failed_before_effects(outcome):
         return observed
     # Even a failed unit may have created the resources, if its driver got far enough to confirm its claims.

@@ -1,8 +1,8 @@
 """Warn about units whose files may have changed because nyl was upgraded from 0.2.0 or older.
 
 Suppose that a unit has `source: {path: vpc}`, and that the repository's top-level .gitattributes sets `eol=crlf`.
-Those versions checked out little more than `vpc/`, so they deployed `vpc/setup.sh` with LF. Today's checkout is like a
-`git clone`, and applies all attributes. The unchanged script now has CRLF, and its unit appears to have drifted.
+The old nyl checked out `vpc/` without that .gitattributes, so it deployed `vpc/setup.sh` with LF. Today's nyl applies
+all attributes, as `git clone` does. The unchanged script now has CRLF, and its unit appears to have drifted.
 """
 
 from collections.abc import Iterable, Iterator
@@ -26,34 +26,36 @@ def upgrade_warnings(prepared: PreparedEnvironment, units: Iterable[str], state:
         observed = state.observed.get(name)
         if name not in prepared.units or observed is None or not predates_clone_checkouts(observed):
             continue
-        old = checkouts_before_upgrade(plan_checkouts(prepared.contents[name], prepared.inputs[name]))
-        if old is not None and (changed := list(_inputs_changed_by_attributes(old))):
-            cause = f"The content of {enumerated(changed, 3)} may differ from the unit's last execution"
+        old_checkouts = checkouts_before_upgrade(plan_checkouts(prepared.contents[name], prepared.inputs[name]))
+        if old_checkouts is not None and (changed_files := list(_inputs_changed_by_attributes(old_checkouts))):
+            cause = f"The content of {enumerated(changed_files, 3)} may differ from the unit's last execution"
             yield checkout_warning(prepared.name, name, cause)
 
 
 def checkouts_before_upgrade(checkouts: UnitCheckouts) -> UnitCheckouts | None:
-    """Return the smallest checkouts that those versions gave a unit, or None for a unit without a field like `source`.
+    """Return the smallest checkouts that the old nyl gave a unit, or None if the unit has no field like `source`.
 
-    A unit has one `CheckoutRequest` for each commit that it reads. Each is reduced to the unit's input files, such as
-    `vpc/setup.sh`. The checkout of the source commit also keeps the project's configuration.
+    `checkouts.contents` has the source commit under the key `MAIN`, and each such field's commit under another key.
+    Each distinct commit has a *request* in `layout.requests`, whose `paths` are the files to check out. The result
+    requests only the unit's input files and, from the source commit, the project's configuration.
     """
-    has_source_field = checkouts.contents.keys() != {MAIN}  # `MAIN` stands for the source commit, which every unit has
+    has_source_field = checkouts.contents.keys() != {MAIN}
     if not has_source_field:
         return None
     layout = checkouts.layout
     old_requests = []
     for index, request in enumerate(layout.requests):
-        is_source_commit = index == layout.places[MAIN]  # `places` maps each source to the index of its request
+        is_source_commit = index == layout.places[MAIN]  # `places` has the index of each key's request.
         configuration = project_configuration(request.content) if is_source_commit else ()
         old_requests.append(replace(request, paths=(*request.inputs, *configuration), adds_gitattributes=False))
     return replace(checkouts, layout=replace(layout, requests=tuple(old_requests)))
 
 
-def _inputs_changed_by_attributes(old: UnitCheckouts) -> Iterator[str]:
-    for request in old.layout.requests:
-        if (attribute_reader := request.filtered) is not None:
-            yield from attribute_reader.changed_by_attributes(request.inputs, checked_out=request.paths or ())
+def _inputs_changed_by_attributes(old_checkouts: UnitCheckouts) -> Iterator[str]:
+    """Yield each input file whose bytes differ between a clone and a checkout of only the requested paths."""
+    for request in old_checkouts.layout.requests:
+        if (gitattributes := request.filtered) is not None:  # `filtered` applies the commit's attributes to a file.
+            yield from gitattributes.changed_by_attributes(request.inputs, checked_out=request.paths or ())
 
 
 def checkout_warning(environment: str, unit: str, cause: str) -> Diagnostic:

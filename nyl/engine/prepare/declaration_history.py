@@ -35,21 +35,22 @@ class DeclarationHistory:
     def lineage(self, unit: UnitIdentity, commit: str) -> Lineage | None:
         """Search back from a commit for a unit's newest declaration on each merged branch.
 
-        If main deletes `db` after a1, and merges a branch that still has it at b1, the result has those of a1 and b1.
-        A shallow clone is deepened as needed. Returns None if history is missing, and raises NYL-REMOTE-UNAVAILABLE.
+        Suppose that main last declares `db` at a1, and then merges a branch that last declares it at b1. If the merge
+        lacks `db`, the result's `newest` maps a1 and b1 to their declarations.
+
+        A shallow clone is deepened as needed. Returns None if history is missing. Raises NYL-REMOTE-UNAVAILABLE.
         """
         if declaration := self.selected(unit, commit):
             return Lineage(newest={commit: declaration})
-        # Before each repetition, `deepening` fetches more history.
-        for _ in deepening(self._remote.refs, commit):
+        for _ in deepening(self._remote.refs, commit):  # Each repetition fetches more history.
             if commit not in self._ranges:
                 self._ranges[commit] = CommitChanges(self._workspace, commit)
             commits = self._ranges[commit]
             lineage = self._search(unit, commits)
-            # `roots` are the oldest commits searched. Parents that a shallow clone hides there may declare the unit.
+            # At `roots`, the search ran out of parents. If a shallow clone only hides them, they may declare the unit.
             if not commits.has_hidden_parents(lineage.roots):
                 return lineage
-            del self._ranges[commit]  # It lacks the commits that the next fetch adds.
+            del self._ranges[commit]  # The cached range lacks the commits that the next fetch adds.
         return None
 
     def selected(self, unit: UnitIdentity, commit: str) -> Declaration | None:
@@ -57,7 +58,7 @@ class DeclarationHistory:
         return selected_declaration(unit.name, self._load_commit(commit).declarations(unit, frozenset({unit.name})))
 
     def under_any_name(self, unit: UnitIdentity, names: Iterable[str], commit: str) -> tuple[Declaration, ...]:
-        """Return the selected declarations in one commit that have one of a unit's names, or were renamed from one."""
+        """Return the selected declarations in one commit whose present or former name is among `names`."""
         return tuple(each for each in self._load_commit(commit).declarations(unit, frozenset(names)) if each.selected)
 
     def changes_ownership(
@@ -65,16 +66,16 @@ class DeclarationHistory:
     ) -> bool:
         """Return whether a branch, such as a hotfix, has added, removed or disabled a unit since it forked.
 
-        `bases` are the commits at which it forked, and `tip` is its newest one. `source` is the commit to deploy:
-        `tip`, or with --worktree a snapshot of it with the uncommitted changes. Without `bases`, all history counts.
+        The branch forked at `bases`, and its newest commit is `tip`. Without `bases`, its whole history counts.
+        `source` is the commit to deploy. It is `tip`, unless --worktree adds the uncommitted changes to that commit.
 
         A shallow clone is deepened as needed, and missing history counts as a change. Raises NYL-REMOTE-UNAVAILABLE.
         """
         at_source = _names_and_enabled(self.under_any_name(unit, names, source))
-        baselines = bases or [tip]  # Comparing `source` with `tip` still finds the uncommitted changes.
+        baselines = bases or [tip]  # Without `bases`, this comparison finds only the uncommitted changes.
         at_baselines = (_names_and_enabled(self.under_any_name(unit, names, commit)) for commit in baselines)
         differs_from_baselines = all(each != at_source for each in at_baselines)
-        # If the branch adds `db` and removes it again, both ends are equal, so also check each commit between them.
+        # If the branch adds `db` and removes it again, `source` equals the baselines. So also check each commit.
         return differs_from_baselines or self._any_commit_changes(unit, names, tip, bases)
 
     def _any_commit_changes(self, unit: UnitIdentity, names: frozenset[str], tip: str, bases: Sequence[str]) -> bool:
@@ -82,7 +83,7 @@ class DeclarationHistory:
         for _ in deepening(refs, tip):
             commits = CommitChanges(self._workspace, tip, *bases)
             for commit in self._commits_changing_ownership(unit, names, commits):
-                # In a shallow clone, Git may not see that a commit is older than the fork, and list it in `commits`.
+                # In a shallow clone, `commits` may include one from before the fork, which is not the branch's change.
                 is_ancestor_of_base = search_history(refs, commit, tips=bases)
                 if not is_ancestor_of_base:
                     return True
@@ -93,10 +94,7 @@ class DeclarationHistory:
     def _commits_changing_ownership(
         self, unit: UnitIdentity, names: frozenset[str], commits: CommitChanges
     ) -> Iterator[str]:
-        """Yield the commits that add, remove or disable the unit, compared with every parent.
-
-        Merging a branch that only predates a change therefore does not count as a change.
-        """
+        """Yield each commit that adds, removes or disables the unit. A merge must differ from all its parents."""
         reader = UnitReader(unit, names, commits, self._load_commit)
         for commit, parents in commits.graph.items():
             ownership = _names_and_enabled(reader.declarations_at(commit))
@@ -104,10 +102,10 @@ class DeclarationHistory:
                 yield commit
 
     def has_inherited_retain(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
-        """Return whether the history of the commit `other` includes the Retain that a unit has in `retaining`.
+        """Return whether the commit `other` has inherited the Retain that a unit has in the commit `retaining`.
 
-        Suppose that `db` has Retain on a branch (`retaining`), but not on main (`other`). If it already had Retain
-        where they forked, main has since removed it on purpose, and the result is True.
+        Suppose that `db` has Retain on a branch (`retaining`), but not on main (`other`). If `db` already had Retain
+        where the branch forked, the result is True: main inherited that policy, and has since removed it on purpose.
         """
         base = self.merge_base(retaining, other)
         if base is None:
@@ -118,7 +116,7 @@ class DeclarationHistory:
         return declaration is not None and declaration.policy is DeletionPolicy.RETAIN
 
     def merge_base(self, commit: str, other: str) -> str | None:
-        """Return the best common ancestor of a recorded commit and a local one, if it is available."""
+        """Return the merge base of `commit` and the local commit `other`, or None if the history is unavailable."""
         return self._merge_base(commit, other) if self.has_commit(commit) else None
 
     def _search(self, unit: UnitIdentity, commits: CommitChanges) -> Lineage:

@@ -1,7 +1,8 @@
 """Check that the previews of an EnvironmentTemplate share no resources, which removing one preview would destroy.
 
 If a unit's backend key is `db.tfstate` in every preview, removing `pr-7` would destroy the database of `pr-8`.
-`template_problems` finds that by rendering two *samples*, previews that are never deployed, and comparing their claims.
+`template_problems` finds that by rendering two *samples* and comparing their claims. A sample is a preview that this
+module only renders. If a Command has a teardown but no claims, the teardowns of the two samples are compared instead.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -43,9 +44,9 @@ def template_problems(
 ) -> tuple[Diagnostic, ...]:
     """Render two sample previews of a template, and check that they are valid and share no resources.
 
-    For the template `web`, `nyl validate` renders `web-sample-1` and `web-sample-2`, and passes `check_inputs` to check
-    the input files of the first. `nyl preview up` passes the real preview's `name`, such as `pr-7`, and so renders
-    `pr-7` and `web-sample-1`. `tree` returns the files of `project`.
+    For the template `web`, `nyl validate` renders `web-sample-1` and `web-sample-2`. `nyl preview up` passes the `name`
+    of the real preview, such as `pr-7`, and the samples are then `pr-7` and `web-sample-1`.
+    `tree` returns the files of `project`, and `check_inputs` checks the input files of the first sample.
     """
     first_name, second_name = _names_to_render(template, name)
     if target_problem := _target_problem(workspace, project, template, first_name):
@@ -64,7 +65,7 @@ def template_problems(
     if template.requires_claims:
         teardown_problems = [_missing_claims_error(unit) for unit in unclaimed]
     else:
-        # A Command that `dev` deploys too is often harmless, so only `nyl preview up` warns about that.
+        # `dev` may deploy the same Command as the previews. That is often harmless, so only `nyl preview up` checks it.
         is_real_preview = bool(name)
         also_deployed_in = _declared_environment_by_unit(project) if is_real_preview else {}
         teardown_problems = list(_sharing_warnings(unclaimed, check.units[second_name], also_deployed_in))
@@ -73,7 +74,7 @@ def template_problems(
 
 
 def sample_names(template: EnvironmentTemplate) -> list[str]:
-    """Return two names for previews that are only rendered. They stay within the limit of 63 characters."""
+    """Return two names for samples. They stay within the limit of 63 characters."""
     return [f"{template.name[:50].rstrip('-')}-{suffix}" for suffix in _SAMPLE_SUFFIXES]
 
 
@@ -100,7 +101,7 @@ def _claim_conflicts(
     declared_units = declared_claimants(project, project.folder, tree, workspace.driver_of)
     sample_units = declared_claimants(project, project.folder, tree, workspace.driver_of, samples)
     conflicts = claim_problems((*declared_units, *sample_units), [sample.name for sample in samples])
-    # Both samples can have the same conflict, so keep only each unit's first. In reverse, it overwrites the others.
+    # Both samples can have the same conflict, so keep each unit's first. A dict keeps the last value, hence `reversed`.
     first_by_unit = {conflict.unit: conflict for conflict in reversed(conflicts)}
     return reversed(first_by_unit.values())
 
@@ -152,8 +153,11 @@ def _sharing_warnings(
 ) -> Iterator[Diagnostic]:
     """Warn about each Command without claims whose teardown may destroy resources that others still use.
 
-    That is possible if its teardown is the same in both samples, and does not choose its resources by NYL_ENVIRONMENT.
-    If `also_deployed_in` is `{"db": "dev"}`, removing `pr-7` may destroy dev's database, and otherwise that of `pr-8`.
+    Only a `teardown` step that is equal in both samples and does not select its resources by NYL_ENVIRONMENT counts:
+
+    * If `also_deployed_in` is `{"db": "dev"}`, removing `pr-7` may destroy dev's database. This is so even if the
+      samples differ in `values` or `env`, because the step may ignore those fields.
+    * Otherwise, if `values` and `env` (the `teardown_inputs`) are equal too, it may destroy the database of `pr-8`.
     """
     for unit in unclaimed:
         if unit.name not in second_sample:
@@ -163,7 +167,6 @@ def _sharing_warnings(
         if spec["teardown"] != second_spec.get("teardown") or selects_by_environment(spec, second_spec):
             continue
         if unit.name in also_deployed_in:
-            # Warn even if the samples' `values` or `env` differ, because the teardown may ignore them.
             yield _cannot_tell_whether(
                 f"removing a preview deletes the resources of {also_deployed_in[unit.name]}", unit
             )
