@@ -15,8 +15,6 @@ The checks run in this order:
 
 Each finding is a `Withheld`, to which `Advisor` adds a fix. `database_warnings` checks all units of an environment
 together. Messages never contain a variable's value.
-
-A job can also *lack* a GitHub secret that the unit needs, as a plan job may. `Start.failure` then stops the unit.
 """
 
 import re
@@ -129,9 +127,9 @@ class Start(Struct, frozen=True):
     arguments: Sequence[str] = ()
     """The tool's arguments in `nyl exec`."""
     secrets: tuple[str, ...] = ()
-    """The variables that the unit requests and that come from GitHub secrets, even if they are empty in this job."""
+    """The names of the requested variables that come from GitHub secrets, even if they are empty in this job."""
     lacking: tuple[str, ...] = ()
-    """The GitHub secrets that the unit receives when it is deployed, but not in this job, such as a plan job."""
+    """The names of the GitHub secrets that the unit receives in a deployment, but that this CI job does not have."""
 
     @classmethod
     def of(
@@ -145,7 +143,7 @@ class Start(Struct, frozen=True):
     ) -> "Start":
         """Describe a unit's start. `secret_variables` lists all variables that come from GitHub secrets."""
         secrets = requested_variables(spec, secret_variables)
-        lacking = withheld_secrets(spec, environ, secret_variables, receipt)
+        lacking = withheld_secrets(spec, environ, secret_variables, receipt)  # CI may not give them to a plan job.
         return cls(spec, runner_variables(spec, environ), operation, arguments, secrets, lacking)
 
     def failure(self, unused: Collection[str]) -> Failed | None:
@@ -186,7 +184,7 @@ def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[
         elif name.startswith("TF_CLI_ARGS"):
             options = options_in(value)
             enabled = [option for option in STOPPING if options.get(option)]
-            if enabled:  # These options stop a Terraform unit. A script only gets a warning.
+            if enabled:  # Withholding a `STOPPING` option fails a Terraform unit. A script only gets a warning.
                 yield Withheld.that(name, f"contains -{enabled[0]}")
 
 
@@ -261,12 +259,16 @@ def database_warnings(
 
 
 class Advisor(Struct, frozen=True):
-    """Suggests fixes for a withheld variable. The fields determine which fixes are possible for the unit."""
+    """Suggests fixes for a withheld variable.
+
+    `fix` gives advice for one unit, such as "add it to `spec.env.optional`". `warning` usually includes that advice.
+    For a variable such as KUBECONFIG, `warning` first suggests `runner.variables`, which applies to every unit.
+    """
 
     is_editable: bool = True
     """False if the unit runs with a spec that is recorded in nyl's state, which the user cannot edit."""
     admitted: Sequence[str] = ("*",)
-    """Globs of the variables that a unit may request, from the environment's `spec.admission.passthrough`."""
+    """Globs of the variables that a unit is allowed to request, from the environment's `spec.admission.passthrough`."""
     inherits_env: bool = False
     """Whether the unit's `spec.env` is its kind's default from nyl.toml, which a new `spec.env` would replace."""
 
@@ -281,11 +283,11 @@ class Advisor(Struct, frozen=True):
         """Return advice on how to pass the variable to the unit, and how to run without it."""
         if not self.is_editable:
             return "to run without it, unset it; the unit's recorded `spec.env` cannot be edited"
-        listing = "add it to `spec.env.optional`, commit, and keep it set for the next run"
+        how_to_pass = "add it to `spec.env.optional`, commit, and keep it set for the next run"
         if not covers(self.admitted, withheld.variable):
-            listing = f"allow it in the environment's `spec.admission.passthrough`, {listing}"
-        unsetting = "unset it on the runner, or set it to `null` in `spec.env.values`"
-        fix = f"to use it in this unit, {withheld.alternative or listing}; to run without it, {unsetting}"
+            how_to_pass = f"allow it in the environment's `spec.admission.passthrough`, {how_to_pass}"
+        how_to_unset = "unset it on the runner, or set it to `null` in `spec.env.values`"
+        fix = f"to use it in this unit, {withheld.alternative or how_to_pass}; to run without it, {how_to_unset}"
         return self._with_default_note(fix)
 
     def _with_default_note(self, fix: str) -> str:
@@ -293,7 +295,7 @@ class Advisor(Struct, frozen=True):
 
     def warning(self, withheld: Withheld) -> Diagnostic:
         """Return the warning for a variable that does not stop the unit."""
-        # `runner.variables` bypasses the environment's `admission`, so suggest it only for an admitted variable.
+        # `runner.variables` bypasses the environment's `admission`, so suggest it only for an allowed variable.
         if withheld.variable in _SHAREABLE and covers(self.admitted, withheld.variable):
             fix = f"to pass {withheld.variable} to every unit, add it to `runner.variables` in nyl.toml"
             if self.is_editable:

@@ -3,12 +3,16 @@
 The tree has an Application per Release, named like `argocd/web`. One more Application, the *catalog*, creates those.
 In a preview, an ApplicationSet creates them instead.
 
-Each poll produces a `Rollout`, with a *finding* for each unhealthy Application, and the state of the worst finding.
-From best to worst, the states are HEALTHY, BLOCKED, WAITING, UNKNOWN, PROGRESSING, UNSYNCED, DEGRADED and FAILED.
-A BLOCKED or FAILED rollout needs a person. The other unhealthy states may still recover, so they are *awaited*.
+Each poll produces a `Rollout`, with a *finding* for each unhealthy Application. Its state is the highest state of any
+finding. In ascending order, the states are:
 
-Argo CD *refreshes* an Application by comparing it with the branch again. nyl requests refreshes instead of waiting for
-Argo CD's next interval. A request is an annotation, so kubectl's role needs the permission to annotate Applications.
+    HEALTHY                                              There are no findings.
+    BLOCKED                                              Argo CD continues only after a person acts.
+    WAITING, UNKNOWN, PROGRESSING, UNSYNCED, DEGRADED    The rollout may still recover, so it is *awaited*.
+    FAILED                                               A sync failed, and Argo CD does not repeat it.
+
+Argo CD *refreshes* an Application by comparing it with the branch again. A status is *stale* if the last refresh is too
+old to trust. nyl requests a refresh with an annotation, so kubectl needs the permission to annotate Applications.
 """
 
 import time
@@ -58,10 +62,7 @@ def open_watch(
 
 
 class RolloutWatch:
-    """Compares a published tree with the cluster. Use each instance for one `wait` or one `check`.
-
-    Each call of `inspector.explain` or `explain_early` reads the Pods again, and adds their problems to the findings.
-    """
+    """Compares a published tree with the cluster. Use each instance for one `wait` or one `check`."""
 
     def __init__(
         self,
@@ -75,7 +76,7 @@ class RolloutWatch:
     ) -> None:
         self._application_set = application_set
         self._kubectl = kubectl
-        self.inspector = inspector
+        self.inspector = inspector  # Its `explain` reads the Pods, and adds their problems to a rollout's findings.
         self._published = published
         self._reader = reader
         self._applications = published_applications(published)
@@ -86,10 +87,7 @@ class RolloutWatch:
         self._is_same_directory: dict[tuple[str, str], bool] = {}
 
         self.stale_statuses = StaleStatuses(kubectl, target, start)
-
-        # For `wait`:
-        self._refresh_due: dict[tuple[str, bool], float] = {}
-        """The time of each Application's next refresh, keyed by `(name, is_catalog_synced)`."""
+        self._next_refresh_time: dict[tuple[str, bool], float] = {}
         self._is_application_set_synced = False
         """Whether a preview's ApplicationSet has created exactly the published Applications."""
         self._shown_progress = ""
@@ -116,7 +114,7 @@ class RolloutWatch:
                 self._show_progress(rollout)
                 # If Argo CD is retrying a sync, read the Pods now, because the retry deletes a failed hook's Pods.
                 if time.monotonic() >= inspect_pods_at or any(each.is_retrying for each in rollout.findings):
-                    with_causes = self.inspector.explain_early(rollout)
+                    with_causes = self.inspector.explain_early(rollout)  # only findings whose Pods can be listed
                     self._show_causes(with_causes)
                     inspect_pods_at = time.monotonic() + _EXPLAIN_SECONDS
             else:  # BLOCKED or FAILED
@@ -127,7 +125,7 @@ class RolloutWatch:
     def check(self, until: float) -> Rollout:
         """Return the present state. Waits only for stale statuses and recent crashes. Raises like `wait`."""
         context = self._kubectl.context
-        # `_look` requests a refresh of each stale status. Poll at least once, and until Argo CD has refreshed them.
+        # `_look` requests a refresh of each stale status. Stop polling once none of those statuses is still stale.
         for _ in polls(context, min(time.monotonic() + _STALE_WAIT_SECONDS, until)):
             rollout, snapshot = self._look()
             if not self.stale_statuses.refresh_requested.intersection(snapshot.stale):
@@ -144,13 +142,13 @@ class RolloutWatch:
     def _poll(self, until: float) -> Iterator[tuple[Rollout, ClusterSnapshot]]:
         preview = self._application_set
         consecutive_errors: list[Exception] = []
-        for number, _ in enumerate(polls(self._kubectl.context, until)):
+        for poll_index, _ in enumerate(polls(self._kubectl.context, until)):
             try:
                 seen = self._look() if preview is None else self._look_at_preview(preview)
             except (QueryFailed, NylError) as error:
                 consecutive_errors.append(error)
                 # If the first query fails, the configuration is usually wrong. Later errors are usually temporary.
-                if number == 0 or len(consecutive_errors) == _MAX_FAILED_QUERIES:
+                if poll_index == 0 or len(consecutive_errors) == _MAX_FAILED_QUERIES:
                     raise
             else:
                 consecutive_errors.clear()
@@ -165,13 +163,13 @@ class RolloutWatch:
         live = self._read_applications(sources)
         # An Application in the cluster *matches* if it syncs the published repository, branch and path.
         matching = {name: live[name] for name in sources if name in live and live[name].source == sources[name]}
-        # Argo CD may report another commit than nyl pushed. Accept that commit if the directory is identical.
-        accepted = {}  # Application name -> commits
+        # Argo CD may report another commit than nyl pushed. That commit counts if the directory is identical in it.
+        revisions = {}  # each matching Application's name -> the commits that count
         for name, application in matching.items():
             directory = sources[name].path
-            accepted[name] = [each for each in application.commits if self._has_published_directory(each, directory)]
+            revisions[name] = [each for each in application.commits if self._has_published_directory(each, directory)]
         stale = self.stale_statuses.find_and_refresh(matching)
-        snapshot = ClusterSnapshot(live, accepted, stale)
+        snapshot = ClusterSnapshot(live, revisions, stale)
         judge = judge_rollout if self._application_set is None else judge_preview
         return judge(self._applications, snapshot), snapshot
 
@@ -181,7 +179,7 @@ class RolloutWatch:
             application_set.refresh()
         rollout, snapshot = self._look()
         not_deleted = {name for name, live in snapshot.live.items() if live.metadata.deletion_timestamp is None}
-        matching = snapshot.revisions.keys()  # `_look` adds an entry for each matching Application.
+        matching = snapshot.revisions.keys()  # the names of the matching Applications, as defined in `_look`
         published = set(map(str, self._applications))
         self._is_application_set_synced = not_deleted == published and matching == published
         # While an older sync runs a hook, Argo CD neither syncs the new tree nor deletes the Application.
@@ -218,21 +216,21 @@ class RolloutWatch:
     def _refresh_unhealthy(self, rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
         """Refresh the Applications that are not healthy yet, and return whether any refresh was requested."""
         unhealthy = {finding.application for finding in rollout.findings}
-        is_catalog_synced = self._catalog not in unhealthy
+        is_catalog_healthy = self._catalog not in unhealthy
         sources = ((str(application), application.source) for application in self._applications)
         matching = {name for name, source in sources if name in live and live[name].source == source}
         now = time.monotonic()
-        names = set()
+        to_refresh = set()
         for name in unhealthy & matching:
-            # An Application may lack its AppProject until the catalog has synced, so it needs another refresh then.
-            # At that moment the key changes, and `due` is None again.
-            due = self._refresh_due.get((name, is_catalog_synced))
+            # The catalog's health is part of the key, so each Application is refreshed again as soon as the catalog
+            # becomes healthy. Until then, the Application may lack its AppProject.
+            due = self._next_refresh_time.get((name, is_catalog_healthy))
             # Repeat the refresh, because Argo CD can report an outdated health for minutes, as after creating a CRD.
             # Do not repeat it for a BLOCKED or FAILED rollout, because `wait` does not return during a refresh.
             if due is None or (rollout.state.is_awaited and due <= now):
-                names.add(name)
-                self._refresh_due[name, is_catalog_synced] = now + _REPEAT_REFRESH_SECONDS
-        return bool(names) and self._kubectl.refresh(names)
+                to_refresh.add(name)
+                self._next_refresh_time[name, is_catalog_healthy] = now + _REPEAT_REFRESH_SECONDS
+        return bool(to_refresh) and self._kubectl.refresh(to_refresh)
 
     def _has_published_directory(self, revision: str, directory: str) -> bool:
         if revision not in self._is_fetched:

@@ -2,12 +2,12 @@
 
 `run_apply` runs the tool, and collects what it reports in `ApplyMessages`. A teardown calls it through `apply_plan`.
 An execution calls it through `apply_and_claim`, which also records the new state's `lineage` (its ID) and `serial`
-(its version) in the unit's claim. nyl predicts both if it can, which saves reading the new state.
+(its version) in the unit's claim. If nyl can predict both, it does not read the new state.
 
 Two failures need a person, so nyl does not retry them:
 
-* The backend rejected the new state, and nyl cannot push it again. nyl backs up the copy that the tool left in the
-  temporary checkout. Without that state, a retry would create the new resources again.
+* The backend rejected the new state, and nyl has not managed to push it either. nyl backs up the copy that the tool
+  left in the temporary checkout. Without that state, a retry would create the new resources again.
 * An `action` block did not finish after its resource changed. No later plan would invoke it.
 """
 
@@ -68,11 +68,12 @@ def apply_plan(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput
 def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput | None = None) -> ApplyMessages:
     """Apply a saved plan, and return what the tool reported. `version` is the tool's. Raises TerraformError.
 
-    `held` keeps the outputs out of the log until the caller releases them.
-    An empty plan is applied too: it re-encrypts the state, and records `depends_on` and `create_before_destroy`.
+    With `held`, the list of Terraform outputs that `apply` prints stays out of the log until `held.release_stdout()`.
     """
     messages = ApplyMessages(held)
-    if plan.is_empty and (plan.destroy or plan.is_remote):  # HCP Terraform rejects a saved plan without changes
+    # Skip an empty destroy plan, and an empty plan on HCP Terraform, which would reject it. Apply any other empty plan,
+    # because the apply re-encrypts the state, and records `depends_on` and `create_before_destroy`.
+    if plan.is_empty and (plan.destroy or plan.is_remote):
         return messages
     if _ACTION_COUNT.search(plan.printed or b""):
         # The JSON plan lists the actions. Read it now, because `show` cannot run after a timeout or a cancellation.
@@ -109,13 +110,13 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
     except BaseException:
         claim_new_state(workdir)
         raise
-    # Without a prediction, this reads the state and masks its sensitive values. Then the outputs can be printed.
+    # Without a prediction, `claim_new_state` reads the state, and masks the sensitive values in it.
     new_state = claim_new_state(workdir, predicted)
     held_outputs.release_stdout()
     if plan.is_empty:
         return Applied(messages, keeps_outputs=True, keeps_resources=True, removes_output=False)
-    # Compare the actual outputs. One that is "known after apply" often keeps its value, and an old provider may apply
-    # another value than it planned. `new_state` has no outputs if it was only predicted or could not be read.
+    # Compare the actual outputs, because an output that is "known after apply" often keeps its value, and an old
+    # provider may deviate from its plan. Take them from the state if it was read, and otherwise from the messages.
     outputs = outputs_of(new_state) if "outputs" in new_state else messages.all_outputs
     return Applied(
         messages,
@@ -126,31 +127,27 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
 
 
 def _predicted_lineage_and_serial(plan: SavedPlan, messages: ApplyMessages, seconds: float) -> Mapping[str, Any] | None:
-    """Return the lineage and serial after a successful apply, or None if the new state has to be read.
-
-    An apply that changes the state writes it once, which raises the serial by one. An empty one writes nothing, unless
-    its refresh found changes.
-    """
+    """Return the lineage and serial after a successful apply, or None if the new state has to be read."""
     prior = plan.prior_state
-    # Rely only on the plan file's copy of the old state. One that was read from the backend may have changed since.
+    # Predict only from the plan file's copy of the old state, because the backend's copy may have changed since.
     if prior is None or not plan.is_state_from_file or not prior.lineage:
         return None
     if plan.is_empty:
-        if prior.is_refreshed or not prior.serial:  # `is_refreshed`: the refresh found changes
+        if prior.is_refreshed or not prior.serial:  # If the plan's refresh found changes, the apply saves them.
             return None
         return {"lineage": prior.lineage, "serial": prior.serial}
-    if messages.all_outputs is None:  # The tool omitted a sensitive value, so only the state shows whether it changed.
+    if messages.all_outputs is None:  # The tool omitted a sensitive output, so the caller must read it from the state.
         return None
-    # New sensitive values can be masked only by reading them from the state.
+    # If the apply may have generated sensitive values, the state must be read, so that they are masked.
     may_need_masks = plan.printed is None or may_generate_sensitive_values(plan.printed)
     if may_need_masks or seconds >= _INTERMEDIATE_STATE_SECONDS:
         return None
-    # The serial rises only if the state differs, and a repair of drift may leave it the same.
+    # The serial rises by one only if the state has changed. That needs proof, as a repair of drift may write nothing.
     return {"lineage": prior.lineage, "serial": prior.serial + 1} if messages.proves_change_of(prior) else None
 
 
 def _destroyed(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages) -> tuple[ResourceChange, ...]:
-    """Return the completed deletions and replacements, and mark the replacements that count as updates."""
+    # Replacements of the unit's *routine* types, such as `aws_ecs_task_definition`, are marked to count as updates.
     return with_routine(messages.destroyed(plan.printed or b""), routine_types(workdir.unit.spec))
 
 
@@ -185,7 +182,7 @@ def _check_safe_to_retry(
     workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, interruption: TerraformError
 ) -> None:
     """Raise TerraformError if an interrupted apply needs a person. Otherwise, the next run retries it."""
-    if rejected_state.has_rejected_state(workdir):
+    if rejected_state.has_rejected_state(workdir):  # `state push` cannot run after a timeout or a cancellation.
         raise _rescue_rejected_state(workdir, plan, messages, interruption) from interruption
     if unfinished := _unfinished_actions(workdir, plan, messages):
         raise _unfinished_actions_error(unfinished, interruption, interrupted=True) from interruption
@@ -229,7 +226,7 @@ def _with_document_if_readable(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
 
 def _unfinished_actions(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages) -> list[str]:
     changed = messages.created_or_updated()
-    if changed and plan.printed is None:  # Without its text, it is unknown whether the plan has actions.
+    if changed and plan.printed is None:  # Without the plan's text, `run_apply` could not look for actions.
         plan = _with_document_if_readable(workdir, plan)
     return messages.actions.unfinished(plan.document or {}, changed)
 
@@ -244,7 +241,6 @@ def _unfinished_actions_error(
 def _rescue_rejected_state(
     workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, interruption: TerraformError | None = None
 ) -> TerraformError:
-    """Back up the state that the backend rejected, and return the error for it."""
     rejected_state.mask_rejected_state(workdir)
     recorded = plan.prior_state.addresses if plan.prior_state else ()
     resources = list(rejected_state.unrecorded_resources(messages.new_ids, recorded))

@@ -1,20 +1,14 @@
 """Select the terraform or tofu executable that a unit runs.
 
-`select_binary` is the entry point. It uses the first of these that specifies a version:
+For example, if `.terraform-version` contains `1.5.7`, the unit may run `~/.tfenv/versions/1.5.7/terraform`.
+`select_binary` takes the version from the first of these that specifies one:
 
 1. The unit's `spec.version`.
 2. An exact `required_version` in the module, if that version is installed.
 3. A version file, such as `.terraform-version`.
 
 `find_binary` then searches PATH and the version managers' directories. Without a version, the unit runs the one that a
-shell would run.
-
-A script or a shim with the tool's name can select a version by directory. Only the tool itself is *direct*:
-
-    Executable                          is_script    Binary.is_direct
-    Terraform's own release             no           yes
-    a compiled shim of mise or tenv     no           no
-    a script, such as tfenv's           yes          no
+shell would run. An executable may be the tool itself, or a script or compiled *shim* that selects a version to run.
 """
 
 import glob
@@ -65,12 +59,12 @@ _VERSION_MANAGERS = (
         ],
         layouts=["versions/{version}/{program}"],
     ),
-    _VersionManager(
+    _VersionManager(  # tenv
         ["{TENV_ROOT}", "{TOFUENV_ROOT}", "{TFENV_ROOT}", "{HOME}/.tenv"], ["{Product}/{version}/{program}"]
     ),
     _VersionManager(["{TF_INSTALL_PATH}", "{HOME}"], [".terraform.versions/{product}_{version}"]),  # tfswitch
-    _VersionManager(["{ASDF_DATA_DIR}", "{HOME}/.asdf"], ["installs/{product}/{version}/bin/{program}"]),
-    _VersionManager(
+    _VersionManager(["{ASDF_DATA_DIR}", "{HOME}/.asdf"], ["installs/{product}/{version}/bin/{program}"]),  # asdf
+    _VersionManager(  # mise
         roots=[
             *("{MISE_INSTALLS_DIR}", "{MISE_DATA_DIR}/installs"),
             *("{XDG_DATA_HOME}/mise/installs", "{HOME}/.local/share/mise/installs"),
@@ -106,7 +100,7 @@ def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, fol
     """
     paths = list(_on_path(program, context.variables))
     compiled = next((path for path in paths if not is_script(path)), None)
-    if "version" in unit.spec:
+    if "version" in unit.spec:  # Try the compiled executable first. Its second occurrence in the list is skipped.
         return _binary_with_spec_version(program, [compiled, *paths] if compiled else paths, unit, context, folder)
     if not paths:
         raise TerraformError(
@@ -114,13 +108,13 @@ def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, fol
         )
     first = Binary(program, paths[0])
     if compiled == first.path:
-        return first
+        return first  # There is no script to compare with, so the version is not queried yet.
     if compiled is not None:  # `first` is a script
-        script_version = version_in_output(first, unit, context, folder)
+        script_version = version_in_output(first, unit, context, folder)  # ignores other text that the script prints
         compiled_version = query_version(Binary(program, compiled), unit, context, folder)
         if script_version == compiled_version:
             return Binary(program, compiled, compiled_version)
-    return Binary(program, first.path, query_version(first, unit, context, folder))
+    return Binary(program, first.path, query_version(first, unit, context, folder))  # fails unless it prints only JSON
 
 
 def version_warnings(program: str, spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Iterator[Diagnostic]:
@@ -167,8 +161,9 @@ def installed_versions(program: str, version: str, variables: Mapping[str, str])
 def path_variable(binary: Binary, variables: Mapping[str, str], directory: Path) -> dict[str, str]:
     """Return a PATH on which a provisioner finds `binary` first, or {} to keep the PATH. Raises OSError.
 
-    It starts with `directory`, which gets a symlink, because the executable's own directory may have other programs.
-    A script that is first on PATH stays first, because it may add credentials or select the version by directory.
+    The PATH starts with `directory`, which gets a symlink, because the directory of `binary` may have other programs.
+    If a script is first on PATH, it stays first, because it may add credentials or select the version by directory.
+    The PATH is also kept if `binary` is a script or a shim. `Binary.is_direct` is true only for the tool itself.
     """
     first = next(_on_path(binary.program, variables), None)
     if first == binary.path or (first and is_script(first)) or not binary.is_direct:
@@ -219,6 +214,7 @@ def _binary_with_spec_version(
         rejected[real_path] = f"{path} ({version})"
     for path in installed_versions(program, _ANY_VERSION, variables):
         rejected.setdefault(_with_resolved_directory(path), str(path))
+    # A teardown or `nyl verify` runs the version that was deployed, so the advice is not to change `spec.version`.
     reason = _missing_version_message(
         f"{program} {wanted}", list(rejected.values()), in_actions="GITHUB_ACTIONS" in variables
     )
@@ -232,7 +228,6 @@ def _binary_with_spec_version(
 
 
 def _missing_version_message(tool: str, found: Sequence[str], *, in_actions: bool) -> str:
-    # Changing `spec.version` is not suggested, because a teardown or `nyl verify` uses the recorded version.
     others = f"; found {enumerated(found, _MAX_LISTED)}" if found else ""
     advice = "install it with a version manager such as tenv or mise, or add its directory to PATH"
     if in_actions:

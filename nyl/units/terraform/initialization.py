@@ -4,15 +4,15 @@ Most operations use `open_workdir`. Suppose that the unit `db` sets `workspace: 
 `prod` yet. In two cases, nyl *sets the backend aside*, and commands use an empty local *scratch state* instead:
 
 * The workspace does not exist. Planning must not create it, but most backends create a workspace when a command reads
-  it. Before a command writes state, `ensure_workspace` restores the real backend and creates the workspace.
-* For a plan, `init` tries to create the state and cannot, as with read-only credentials.
+  it. Before an apply, `ensure_workspace` creates it. Terragrunt units skip this case, as they cannot set `workspace`.
+* For a plan, `init` tries to create the state and cannot, as with read-only credentials. That plan is never applied.
 
-`init` usually runs once, but each of these steps can repeat it:
+In both cases, `workspace_exists` becomes false, and so `needs_scratch_state` becomes true. These calls run `init`:
 
-1. `_init_in_either_workspace` tries the default workspace, and then `prod`.
-2. After a checksum error, `_init_with_cache_fallback` repeats step 1 with an empty plugin cache.
-3. If the state cannot be created, `_run_init` sets the backend aside, and repeats steps 1 and 2 without a backend.
-4. If the backend was set aside, in either case above, `_use_scratch_state` initializes a local backend.
+    _run_init                          If the state cannot be created, it repeats the call below without a backend.
+        _init_with_cache_fallback      After a checksum error, it repeats the call below with an empty plugin cache.
+            _init_in_either_workspace  It runs `init` in the default workspace, and if that fails, in `prod`.
+    _use_scratch_state                 If the backend was set aside, it runs `init` with a local backend.
 """
 
 import os
@@ -85,7 +85,7 @@ def open_workdir(
 ) -> Iterator[Workdir]:
     """Initialize a module. On exit, delete the generated files, because they include backend credentials."""
     folder = context.located(unit.spec["source"]["path"], SOURCE)
-    generated = [name for name in (LOCK_FILE, _BACKEND_FILE, _SCRATCH_FILE) if not os.path.lexists(folder / name)]
+    absent_before = [name for name in (LOCK_FILE, _BACKEND_FILE, _SCRATCH_FILE) if not os.path.lexists(folder / name)]
     cleanup = ExitStack()
     try:
         with file_errors():
@@ -94,7 +94,7 @@ def open_workdir(
     finally:
         with suppress(OSError):
             cleanup.close()
-        for name in (_DATA_DIR, *([".terragrunt-cache"] if unit.spec.get("terragrunt") else []), *generated):
+        for name in (_DATA_DIR, *([".terragrunt-cache"] if unit.spec.get("terragrunt") else []), *absent_before):
             with suppress(OSError):  # must not hide the result; the checkout is reset before its next use
                 remove(folder / name)
 
@@ -115,7 +115,7 @@ def uninitialized_workdir(program: str, unit: ResolvedUnit, context: ExecutionCo
 
 
 def ensure_workspace(workdir: Workdir) -> Workdir:
-    """Create the unit's workspace if it does not exist. Call it before writing state. Raises TerraformError."""
+    """Before writing state, create a missing workspace and restore the real backend. Raises TerraformError."""
     if not workdir.needs_scratch_state:
         return workdir
     with file_errors():
@@ -204,7 +204,7 @@ def _initialize_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: Exi
     workdir = _run_init(workdir, may_use_pg=backend_type == "pg", may_lack_state=may_lack_state)
     if how.on_module_ready is not None:
         how.on_module_ready(workdir)
-    if workdir.needs_scratch_state:  # `_run_init` could not create the state, and has set the backend aside.
+    if workdir.needs_scratch_state:
         _use_scratch_state(workdir)
     else:
         session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
@@ -213,11 +213,7 @@ def _initialize_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: Exi
 
 
 def _run_init(workdir: Workdir, *, may_use_pg: bool, may_lack_state: bool) -> Workdir:
-    """Run `init` with the shared plugin cache.
-
-    * If `may_use_pg` is set, lock the cache exclusively, because the pg backend cannot create its schema concurrently.
-    * If `may_lack_state` is set and the state cannot be created, set the backend aside instead of failing.
-    """
+    """Run `init`. With `may_use_pg`, lock the cache, because the pg backend cannot create its schema in parallel."""
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=may_use_pg, readonly=readonly) as variables:
         workdir, result = _init_with_cache_fallback(workdir.with_variables(**variables))
@@ -251,25 +247,25 @@ def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdi
 
 
 def _init_in_either_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
-    """Run `init` in the default workspace, and if that fails, in the unit's workspace.
+    """Run `init` in the default workspace. After any error but a provider's, run it again in the unit's workspace.
 
-    If the unit's workspace is missing, `init` there would fail or create it. So the default workspace comes first,
-    although the `remote` and `cloud` backends may not support it, and the credentials may not allow access to it.
+    The default workspace comes first, because `init` in a missing workspace would fail or create it. The second attempt
+    is needed because `remote` and `cloud` may not support the default workspace, and the credentials may not cover it.
     """
     if not _declares_workspace(workdir):
         return workdir.init(*arguments)
-    in_default = workdir.with_variables(TF_WORKSPACE="").init(*arguments)
-    is_provider_error = any("provider" in line for line in in_default.last_lines if line.startswith("Error: "))
-    if in_default.exit_code == 0 or is_provider_error:
-        return in_default
-    in_declared = workdir.init(*arguments)
-    if in_declared.exit_code == 0:
-        return in_declared
+    default_result = workdir.with_variables(TF_WORKSPACE="").init(*arguments)
+    is_provider_error = any("provider" in line for line in default_result.last_lines if line.startswith("Error: "))
+    if default_result.exit_code == 0 or is_provider_error:
+        return default_result
+    declared_result = workdir.init(*arguments)
+    if declared_result.exit_code == 0:
+        return declared_result
     # Both attempts failed. If the first failed only because the default workspace has no state, and the unit's
     # workspace exists, report the second error.
-    if cannot_create_state(in_default) and not _is_workspace_missing(workdir):
-        return in_declared
-    return in_default
+    if cannot_create_state(default_result) and not _is_workspace_missing(workdir):
+        return declared_result
+    return default_result
 
 
 def _init_failure(workdir: Workdir, result: ToolResult) -> TerraformError:
@@ -305,7 +301,6 @@ def _is_workspace_missing(workdir: Workdir) -> bool:
 def _set_backend_aside(workdir: Workdir) -> Workdir:
     """Move the backend settings that `init` saved, so that no command contacts the backend."""
     (workdir.data / BACKEND_RECORD).replace(workdir.data / REAL_BACKEND_RECORD)
-    # `needs_scratch_state` is `not workspace_exists`, so clear this field even if only the state is missing.
     return replace(workdir, workspace_exists=False)
 
 

@@ -2,11 +2,11 @@
 
 For example, `LazyPlan(workdir, make_plan(workdir)).confirm()` reads the plan only if an approval or policy needs it.
 
-Before an apply, `checked_declarations` compares the module's outputs and variables, and the tool's version, with the
-unit's spec. It uses the first of these sources that works. Each raises TerraformError on a mismatch:
+A module's *declarations* are its outputs and variables, and the tool's version. They have three sources. Each source
+also checks them against the unit's spec, and raises TerraformError if, for example, an output is missing:
 
-    parsed_declarations    reads the module's files, unless a shim or a wrapper script hides the tool's version
-    cached_declarations    has the result of an earlier `show`
+    parsed_declarations    reads the module's files, and returns None if only the tool can determine the declarations
+    cached_declarations    returns the result of an earlier `show`, or None
     show                   asks the tool
 """
 
@@ -33,11 +33,11 @@ from nyl.units.terraform.workdir import Workdir
 
 @dataclass
 class LazyPlan:
-    """A saved plan, and what has been read from it so far. `uses_mocks` refers to Terragrunt's `mock_outputs`."""
+    """A saved plan, and what has been read from it so far."""
 
     workdir: Workdir
     saved: SavedPlan
-    uses_mocks: bool = False
+    uses_mocks: bool = False  # For the caller: whether the plan was made with Terragrunt's `mock_outputs`.
     _shown: ShownPlan | None = None
 
     def show(self) -> ShownPlan:
@@ -46,7 +46,7 @@ class LazyPlan:
         Raises TerraformError if the tool's version or, except in a teardown, the outputs do not match the unit's spec.
         """
         if self._shown is None:
-            self._shown = empty_plan(self.workdir, self.saved)  # None unless the result is known without `show -json`
+            self._shown = empty_plan(self.workdir, self.saved)  # A shortcut for an empty plan. It may return None.
         if self._shown is None:
             self._shown = show_plan(self.workdir, self._saved_with_json())
         return self._shown
@@ -85,7 +85,7 @@ class LazyPlan:
         change = self.show().change
         readable = self.workdir.context.readable
         destructions = tuple(readable(line.encode()).strip() for line in change.destructions)
-        document = b"" if self.saved.is_empty else self._saved_with_json().json
+        plan_json = b"" if self.saved.is_empty else self._saved_with_json().json
         planned = Planned(
             "",
             change.digest,
@@ -93,7 +93,7 @@ class LazyPlan:
             change.resources,
             change.outputs,
             change.values,
-            document=document,
+            document=plan_json,
             state_version=self.state_version,
             outline=change.outline,
             former_digest=change.former_digest,
@@ -102,8 +102,8 @@ class LazyPlan:
         unit = self.workdir.unit
         if "prepare" not in unit.spec:
             return planned
-        # `prepare` rarely builds the same bytes twice, so an approval of the plan's values would not match a later
-        # plan. The digest therefore covers only the plan's inputs and actions.
+        # The unit's build command, `spec.prepare`, rarely builds the same bytes twice, so an approval of the plan's
+        # values would not match a later plan. The digest therefore covers only the plan's inputs and actions.
         return without_built_values(planned, self._saved_with_json().document, unit, self.workdir.context.execution_key)
 
     def text(self) -> str:
@@ -119,18 +119,18 @@ class LazyPlan:
         return failed_checks(self._saved_with_json().document, self.workdir.context.readable)
 
     def only_reruns_scripts(self) -> bool:
-        """Return whether every plan would have these changes. This may plan again, which overwrites the plan file."""
+        """Return whether the plan only reruns scripts that every plan reruns, as with a trigger of `timestamp()`."""
         from nyl.units.terraform.reruns import only_reruns_scripts
 
-        def plan_again() -> Any:
-            time.sleep(1)  # Two plans in the same second would agree on a formatted time.
+        def plan_again() -> Any:  # This overwrites the plan file.
+            time.sleep(1)  # A trigger that contains the time differs only if the plans are a second apart.
             return with_document(self.workdir, make_plan(self.workdir, lock=False)).document
 
         return only_reruns_scripts(self.show().change.resources, self._saved_with_json().document, plan_again)
 
     def check_module(self) -> None:
-        """Raise TerraformError if the module's declarations do not match the unit. This does not use the cache."""
-        if parsed_declarations(self.workdir) is None:  # Both this call and `show` raise on a mismatch.
+        """Check the module's declarations for a drift check, without the cache. Raises TerraformError on a mismatch."""
+        if parsed_declarations(self.workdir) is None:
             self.show()
 
     def check_preview_imports(self) -> None:
@@ -157,12 +157,9 @@ class LazyPlan:
         return self.workdir.context.confirm(self.planned_without_text, self.text)
 
     def checked_declarations(self) -> ModuleDeclarations:
-        """Return the module's declarations from its files, or else from the cache, or else from `show`.
-
-        Raises TerraformError if the version or the outputs do not match the unit.
-        """
+        """Check and return the module's declarations before an apply. Raises TerraformError on a mismatch."""
         workdir = self.workdir
-        if self._shown is None:
+        if self._shown is None:  # `show` has not run yet, so try the two faster sources first.
             declarations = parsed_declarations(workdir)
             # `is_empty` comes from the exit code of `plan`, which a wrapper script may rewrite. So skip the cache for
             # an empty plan, and let `show` confirm that it has no changes.

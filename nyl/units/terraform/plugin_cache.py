@@ -1,8 +1,10 @@
 """Share one cache of Terraform providers between all units on a machine.
 
-The cache has a package, such as `registry.terraform.io/hashicorp/aws/5.0.0/linux_amd64`, for each provider, version
-and platform. Concurrent `init` commands corrupt a cache, so each either locks the shared cache or gets a *private*
-one, a temporary directory of symlinks to the shared packages.
+The cache has a *package*, such as `registry.terraform.io/hashicorp/aws/5.0.0/linux_amd64`, for each provider, version
+and platform. Concurrent `init` commands corrupt a cache. So `init` runs while the shared cache is locked, or with a
+*private* cache, or both. A private cache is a temporary directory of symlinks to the shared packages.
+
+The *lock file* is unrelated to that lock. It is a module's `.terraform.lock.hcl`, which lists its providers' checksums.
 """
 
 import os
@@ -22,10 +24,7 @@ from nyl.units.terraform.error import TerraformError
 
 LOCK_FILE = ".terraform.lock.hcl"
 ARCHIVES = "archives"
-"""The directory of the providers' zip files, from which nyl computes checksums that a lock file lacks.
-
-It is beside the plugin cache, and each file is named after its SHA-256.
-"""
+"""The directory of the providers' zip files, from which nyl computes checksums that a lock file lacks."""
 _PROVIDER = re.compile(r'^\s*provider\s+"([^"]+)"', re.MULTILINE)
 """Matches `provider "registry.terraform.io/hashicorp/aws"` in a lock file."""
 
@@ -36,33 +35,33 @@ def plugin_cache_for_init(
 ) -> Iterator[Mapping[str, str]]:
     """Make the cache safe for one `init` of `module`. Raises TerraformError or OSError.
 
-    The caller has already set the `cache_variables`. This yields the variables that override them, if any.
+    Run `init` in the `with` block, with the `cache_variables` and then the yielded variables, which override them.
+    Unless `readonly` is set, this adds checksums to the module's lock file, so that it accepts the cached packages.
 
-    Usually `init` runs in parallel with others. It keeps the shared cache locked instead in these cases:
+    Usually `init` runs in parallel with others. The shared cache stays locked instead in these cases:
 
-    * It is expected to download providers, so other units should wait and reuse them.
+    * `init` is expected to download providers, so other units should wait and reuse them.
     * The unit sets one of the `cache_variables` itself, so its choice of cache is kept.
     * The caller passes `exclusive`, for example because the pg backend cannot create its schema concurrently.
     """
-    cache = _shared_cache(context)
+    shared = _shared_cache(context)
     lock_file = module / LOCK_FILE
-    first_init_marker = cache.with_name("plugins-used")  # Before the first `init`, the cache is empty.
+    first_init_marker = shared.with_name("plugins-used")  # Before the first `init`, the cache is empty.
     unit_configures_cache = not context.variables.keys().isdisjoint(cache_variables(context))
-    # The unit's own cache, which may be relative to the module, or else the shared one.
-    configured_cache = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
+    cache_in_use = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or shared)  # It may be a relative path.
     with lock_plugin_cache(context):
-        packages = _packages(cache)
-        # Unless `readonly`, add checksums to `.terraform.lock.hcl`, so that it accepts the cached packages. The
-        # provider versions whose packages it still rejects are returned.
-        rejected = complete_lock_file(lock_file, configured_cache, cache.with_name(ARCHIVES), readonly=readonly)
+        packages = _packages(shared)
+        # `rejected` has the provider versions whose packages in `cache_in_use` match no checksum in the lock file.
+        rejected = complete_lock_file(lock_file, cache_in_use, shared.with_name(ARCHIVES), readonly=readonly)
         missing = {entry.name for entry in read_lock_file(lock_file)} - set(map(_without_platform, packages))
         expects_download = missing or rejected or not first_init_marker.exists()
         if exclusive or unit_configures_cache or expects_download:
+            # If the unit configures the cache, pass no rejected versions, because a private cache would override it.
             rejected_in_shared_cache = set() if unit_configures_cache else rejected
-            yield from _locked_init(context, lock_file, packages, rejected_in_shared_cache)
+            yield from _locked_init(context, lock_file, packages, rejected_in_shared_cache)  # runs `init`, locked
             first_init_marker.touch()
             return
-    yield from _parallel_init(context, packages)
+    yield from _parallel_init(context, packages)  # runs `init`, after the lock was released
 
 
 def _locked_init(
@@ -70,12 +69,13 @@ def _locked_init(
 ) -> Iterator[Mapping[str, str]]:
     """Let `init` download providers while the caller has the cache locked.
 
-    `init` would overwrite a package that `lock_file` rejects, although another unit may be running it. So if there are
-    `rejected_versions`, `init` gets a private cache without them.
+    If there are `rejected_versions`, `init` gets a private cache without them, because it would overwrite a package
+    that another unit may be running. Its downloads are shared afterwards, but never replace a shared package.
     """
     cache = _shared_cache(context)
     visible = {package for package in packages if _without_platform(package) not in rejected_versions}
     private = _private_cache(context, visible) if rejected_versions else None
+    # `init` downloads zip files to TMPDIR, and deletes them after unpacking. Save them in `ARCHIVES` first.
     with keeping_archives(lock_file, cache.with_name(ARCHIVES), Path(context.variables["TMPDIR"])):
         yield {"TF_PLUGIN_CACHE_DIR": str(private)} if private else {}
     if private:

@@ -4,8 +4,12 @@ Claims compare these names to keep two units from managing one state. `state_nam
 settings, and removes credentials. `declared_state` finds those settings before the unit runs. In increasing order of
 precedence, they come from environment variables, the backend block, `spec.backendFiles` and `spec.backend`.
 
-A known setting is a string, and a missing setting is None. Any other value means *unknown until run time*, such as
-`NOT_LITERAL` for `key = var.key`, or a reference like `{fromUnit: ...}`. The state then has no name yet.
+A setting that is not a string is missing (None) or *unknown until run time*, such as `NOT_LITERAL` for `key = var.key`,
+or a reference like `{fromUnit: ...}`. If the location needs such a setting, the state has no name yet.
+
+`STATE_LOCATION` lists each backend's location settings with their defaults. A required setting has the default None:
+
+    "s3": {"endpoints.s3": "", "partition": "aws", "bucket": None, "key": None, "workspace_key_prefix": "env:"}
 """
 
 import posixpath
@@ -26,7 +30,7 @@ from nyl.units.terraform.inputs import SOURCE
 _VARIABLE_PREFIX = {"cloud": "TF_CLOUD_", "http": "TF_HTTP_", "kubernetes": "KUBE_", "pg": "PG_"}
 """These backends read a missing setting from the environment variable with this prefix and the setting's name."""
 _POSTGRES_VARIABLES = {"host": "PGHOST", "dbname": "PGDATABASE", "user": "PGUSER"}
-_POSTGRES_DEFAULTS = {"conn_str": "postgres://", "port": "5432"}
+_POSTGRES_DEFAULTS = {"conn_str": "postgres://", "port": "5432"}  # `PGHOST` and others complete this empty URL.
 SERVER_VARIABLES: Mapping[str, Mapping[str, tuple[str, ...]]] = {
     "azurerm": {"environment": ("ARM_ENVIRONMENT",), "metadata_host": ("ARM_METADATA_HOSTNAME", "ARM_METADATA_HOST")},
     "gcs": {"storage_custom_endpoint": ("GOOGLE_BACKEND_STORAGE_CUSTOM_ENDPOINT", "GOOGLE_STORAGE_CUSTOM_ENDPOINT")},
@@ -36,11 +40,7 @@ SERVER_VARIABLES: Mapping[str, Mapping[str, tuple[str, ...]]] = {
         "region": ("AWS_REGION", "AWS_DEFAULT_REGION"),
     },
 }
-"""Backend -> setting -> the variables that select a non-default server, in order of precedence.
-
-Such a variable counts only if `spec.env` lists its exact name. A common pattern such as `AWS_*` matches
-`AWS_ENDPOINT_URL`, so counting patterns would make nearly every state's location unknown until run time.
-"""
+"""Backend -> setting -> the variables that select a non-default server, in order of precedence."""
 _PARTITION = re.compile(r"(cn|eusc|us-gov|[a-z]+-iso[a-z]?)-")
 """The prefix of an AWS region whose bucket names are separate from those of the commercial regions."""
 _POSTGRES_KEYWORD = re.compile(r"(\w+)\s*=\s*('(?:\\.|[^'\\])*'|\S*)")
@@ -71,7 +71,7 @@ def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAU
     Two configurations that address the same state get the same name. On S3, for example, the key `app` in the workspace
     `dev` is the key `env:/dev/app` in the default workspace.
     """
-    defaults = STATE_LOCATION.get(backend)  # each setting that locates the state -> its default, or None if required
+    defaults = STATE_LOCATION.get(backend)
     if defaults is None:
         return None
     if backend == "local" and workspace != DEFAULT_WORKSPACE:
@@ -118,11 +118,11 @@ def _format_name(backend: str, values: Mapping[str, str], defaults: Mapping[str,
 def state_location(backend: Backend, variables: Mapping[str, str]) -> Mapping[str, Any]:
     """Return a state's location, for checking whether an environment variable such as `PGHOST` would change it.
 
-    Unlike a state's name, the result may contain credentials. Every variable in `variables` counts as listed.
+    Unlike a state's name, the result may contain credentials.
     """
     from_variables = settings_from_variables(backend.type, variables, variables.get)
     non_empty = {name: value for name, value in from_variables.items() if value}
-    # With PostgreSQL's defaults, `PGPORT=5432` is the same as no `PGPORT`. Other backends ignore these two settings.
+    # The defaults matter only for `pg`, where they make `PGPORT=5432` the same as no `PGPORT`.
     settings = {**_POSTGRES_DEFAULTS, **non_empty, **backend.settings}
     return _normalized_location(backend.type, settings, STATE_LOCATION.get(backend.type, {}))
 
@@ -136,7 +136,7 @@ def declared_state(program: str, spec: Mapping[str, Any], source: ClaimSource) -
     """Return a unit's only claim, its state's name, or None if that is unknown. `program` is `terraform` or `tofu`."""
     if spec.get("terragrunt"):  # Terragrunt configures the backend when it runs.
         return None
-    # `source.paths[SOURCE]` is the Git tree and the directory of the unit's root module.
+    # `source` reads the unit's files. `source.paths[SOURCE]` is a pair: the Git tree, and the root module's directory.
     block = read_module(*source.paths[SOURCE], program).backend if SOURCE in source.paths else None
     backend = block.name if block else spec.get("backendType")
     overrides = spec.get("backend", {})
@@ -159,7 +159,7 @@ def _backend_file_settings(paths: Sequence[str], source: ClaimSource) -> Mapping
         return {}
     if source.project_directory is None:
         return None
-    project = DeclaredSource(*source.project_directory())
+    project = DeclaredSource(*source.project_directory())  # the Git tree, and the project's directory in it
     return read_backend_files(project.tree, map(project.locate, paths))
 
 
@@ -264,7 +264,11 @@ def listed_variables(spec: Mapping[str, Any]) -> set[str]:
 
 
 def settings_from_variables(backend: str, listed: Collection[str], value_of: Callable[[str], Any]) -> dict[str, Any]:
-    """Return the backend settings from environment variables. `listed` has the `SERVER_VARIABLES` that count."""
+    """Return the backend settings that come from environment variables. `value_of` looks up a variable.
+
+    A variable in `SERVER_VARIABLES` is looked up only if `listed` has its exact name. If a common pattern such as
+    `AWS_*` were enough, `AWS_ENDPOINT_URL` would make nearly every state's location unknown until run time.
+    """
     settings = {setting: value_of(name) for setting, name in _variables_by_setting(backend).items()}
     for setting, names in SERVER_VARIABLES.get(backend, {}).items():
         settings[setting] = next(filter(None, (value_of(name) for name in names if name in listed)), None)

@@ -1,13 +1,14 @@
 """Run commands in a unit's root module, with its variables, backend and workspace.
 
-    with open_workdir("tofu", unit, context) as workdir:  # runs `tofu init`
-        result = workdir.run("plan")                      # shows the output
-        outputs = workdir.read_json("output", "-json")    # captures it
+`initialization.py` creates the `Workdir`. *The tool* is Terraform or OpenTofu, which Terragrunt may wrap.
+
+    result = workdir.run("plan")                      # shows the output
+    outputs = workdir.read_json("output", "-json")    # captures the output
 
 After `run` or `read`, check the exit code, and raise `workdir.failed(...)` if it is unexpected. `read_all` and
-`read_json` do that themselves. "The tool" is Terraform or OpenTofu, which Terragrunt may wrap.
+`read_json` do that themselves.
 
-A plan must not create a missing workspace, so it uses an empty local state instead, the *scratch state*.
+Here, `variables` and `environment` are environment variables. Terraform's input variables are in `var_files`.
 """
 
 import json
@@ -39,15 +40,15 @@ if TYPE_CHECKING:
 _SELECTED_WORKSPACE = "environment"
 """The file in the data directory that `workspace select` writes, as in a Terragrunt hook."""
 REAL_BACKEND_RECORD = "real-backend.json"
-"""Where the backend settings that `init` saved are moved while the scratch state is in use."""
+"""The file that keeps the real backend's settings while a `Workdir` uses a scratch state."""
 _PREAMBLE = "encountered problems during initiali"
-"""Part of a generic error that precedes the specific ones."""
+"""Part of a generic error that precedes the specific ones. It matches `initialization` and `initialisation`."""
 _PLAIN_ERROR = re.compile(r"Error [a-z]|Failed to ")
 """The start of an error that is not a diagnostic, such as `Error refreshing state:`."""
 _LOCATION = re.compile(r"^\s*on (.+? line \d+)[,:]", re.MULTILINE)
 """Captures `main.tf line 3` in `on main.tf line 3, in module "vpc":`."""
 _SETUP_COMMANDS = ("init", "workspace", "plan")
-"""A report may omit what these print while they run. A plan's changes are printed afterwards, so they remain."""
+"""The commands whose progress messages a report may omit if the unit succeeds. It still shows a plan's changes."""
 INIT_ARGUMENTS = ("init", "-input=false", "-no-color")
 _THROUGH_TERRAGRUNT = ("init", "plan", "apply", "destroy", "import", "refresh", "console")
 """The commands that need Terragrunt's hooks and `extra_arguments`."""
@@ -63,16 +64,16 @@ class Workdir(Struct, frozen=True, dict=True):
     data: Path
     """The tool's TF_DATA_DIR."""
     variables: Mapping[str, str]
-    """The environment variables that nyl adds to the unit's. Terraform's input variables are in `var_files`."""
+    """The environment variables that nyl sets. `context.run` adds them to the unit's own."""
     var_files: tuple[Path, ...]
     """In increasing order of precedence, with `spec.variables` last."""
     workspace_exists: bool = True
-    """Whether the backend has the workspace's state. If not, commands use the scratch state."""
+    """False if the backend lacks the workspace or its state. Commands then use an empty local *scratch state*."""
     terragrunt: "TerragruntSession | None" = None
 
     @property
     def needs_scratch_state(self) -> bool:
-        """Whether the workspace or its state is missing from the backend."""
+        """Whether commands use the scratch state, so that a plan creates nothing in the backend."""
         return not self.workspace_exists
 
     @property
@@ -92,12 +93,12 @@ class Workdir(Struct, frozen=True, dict=True):
 
     @cached_property
     def backend(self) -> Backend:
-        """The unit's effective backend. Raises TerraformError."""
+        """The unit's real backend, even while commands use the scratch state. Raises TerraformError."""
         return read_backend(self.data / (BACKEND_RECORD if self.workspace_exists else REAL_BACKEND_RECORD))
 
     @property
     def init_version(self) -> str | None:
-        """The version that ran `init`, if it recorded one. OpenTofu does not."""
+        """The version that ran the last `init`, with any backend, if it recorded one. OpenTofu does not."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             version = json.loads((self.data / BACKEND_RECORD).read_bytes())["terraform_version"]
             return version if isinstance(version, str) else None
@@ -166,7 +167,7 @@ class Workdir(Struct, frozen=True, dict=True):
     ) -> ToolResult:
         """Run the tool and capture its stdout. Raises TerraformError if it is interrupted or cannot start.
 
-        `variables` are additional environment variables. The default clears the user's `TF_CLI_ARGS`.
+        `variables` are additional environment variables. The default sets `TF_CLI_ARGS` and similar variables to ''.
         `keep` receives each chunk of stdout and returns the bytes to capture.
         """
         argv = self._argv(arguments)
@@ -176,7 +177,7 @@ class Workdir(Struct, frozen=True, dict=True):
 
     def read_all(self, *arguments: str) -> bytes:
         """Run the tool and return its stdout, which can be as large as the state. Raises TerraformError."""
-        chunks: list[bytes] = []
+        chunks: list[bytes] = []  # Collect the output here, because `result.stdout` has a size limit.
 
         def collect(chunk: bytes) -> bytes:
             chunks.append(chunk)
@@ -184,8 +185,8 @@ class Workdir(Struct, frozen=True, dict=True):
 
         result = self.read(*arguments, keep=collect)
         if result.exit_code != 0:
-            raise self.failed(" ".join(takewhile(str.isalpha, arguments)), result)
-        return b"".join((*chunks, result.stdout))
+            raise self.failed(" ".join(takewhile(str.isalpha, arguments)), result)  # the subcommand, as in `state pull`
+        return b"".join((*chunks, result.stdout))  # Only `UnitContext` calls `keep`. Other contexts fill `stdout`.
 
     def read_json(self, *arguments: str, **hooks: Any) -> Any:
         """Run the tool and parse its stdout, passing `hooks` to `json.loads`. Raises TerraformError."""
@@ -200,7 +201,7 @@ class Workdir(Struct, frozen=True, dict=True):
             raise TerraformError(f"{command} printed invalid JSON") from None
 
     def native(self, arguments: Sequence[str]) -> NativeCommand:
-        """Build the command for `nyl exec`, adding variable files if the subcommand accepts them."""
+        """Build the command for `nyl exec`, and add the variable files if the subcommand accepts them."""
         words = self._with_var_files(arguments)
         if self.terragrunt and words and words[0] in _THROUGH_TERRAGRUNT:
             return self.terragrunt.native(words, self.variables)
@@ -212,7 +213,7 @@ class Workdir(Struct, frozen=True, dict=True):
             return self._error_from_output(command, result)
         result = self.terragrunt.tidy(result)
         error = self.terragrunt.failure(command, result) or self._error_from_output(command, result)
-        # nyl first plans without Terragrunt's `mock_outputs`. With this flag, a plan or teardown retries with them.
+        # If nyl removed Terragrunt's `mock_outputs`, the caller may repeat a failed `init` or `plan` with them.
         error.may_need_mocks = self.terragrunt.mocks.are_removed and command in ("init", "plan")
         return error
 
@@ -231,7 +232,7 @@ class Workdir(Struct, frozen=True, dict=True):
 
     @property
     def _env_for_direct_call(self) -> Mapping[str, str]:
-        """The environment variables for a command that bypasses Terragrunt, including those that Terragrunt sets."""
+        """The variables to pass to `context.run` when calling the tool itself, including those that Terragrunt set."""
         return self.environment if self.terragrunt else self.variables
 
     def _argv(self, arguments: Sequence[str]) -> list[str]:

@@ -70,8 +70,7 @@ _EXCLUSION_FIXES = {
     "apply": "change the block, or run `nyl hold` so that the unit's consumers can run",
     "destroy": "deploy the unit without the block, or hold it and run `destroy` with `nyl exec`",
 }
-_SUMMARY = re.compile(r"(\d+ )?errors? occurred:|\w+ invocation failed in ")
-"""The start of the text in which Terragrunt repeats the errors."""
+_SUMMARY_START = re.compile(r"(\d+ )?errors? occurred:|\w+ invocation failed in ")
 _RunProcess = Callable[[NativeCommand], ToolResult]
 _Call = Mapping[str, Any]
 """The relay's record of a call of the tool, with its `directory`, `arguments` and environment (`variables`).
@@ -88,6 +87,9 @@ class TerragruntSession:
     1. The constructor checks the configuration and installs the relay. It raises TerraformError or OSError.
     2. Call `run` for `init`, `plan` and `apply`, in this order. An apply reuses the inputs of the plan.
     3. After a failed `run`, call `tidy` to clean up the output. Then call `failure` to get Terragrunt's error, if any.
+
+    Each `run` updates the attributes that describe the last command, which later steps read. A parameter or attribute
+    named `variables` has environment variables. Terraform's own variables are called *inputs*.
     """
 
     def __init__(self, unit: ResolvedUnit, context: ExecutionContext, binary: Binary, directory: Path) -> None:
@@ -118,7 +120,7 @@ class TerragruntSession:
         # Use options, because a hook or provisioner that runs its own Terragrunt would inherit environment variables.
         paths = {"tf-path": self._relay, "working-dir": directory, "download-dir": directory / relay.CACHE}
         self._options = [f"--{name}={path}" for name, path in paths.items()]
-        self.mocks = MockFiles(self.config, self._root, context)
+        self.mocks = MockFiles(self.config, self._root, context)  # The caller can remove `mock_outputs` before `init`.
         for stale in (self._relay_directory, directory / relay.CACHE):
             if os.path.lexists(stale):
                 remove(stale)
@@ -127,14 +129,14 @@ class TerragruntSession:
     def run(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> ToolResult:
         """Run `init`, `plan` or `apply`, and return the tool's exit code unless Terragrunt or a hook failed.
 
-        `variables` are environment variables. Raises TerraformError if Terragrunt skipped the tool, added an option
-        such as `-destroy` to a plan, or changed the workspace or the input variables since the previous command.
+        Raises TerraformError if Terragrunt skipped the tool, added an option such as `-destroy` to a plan, or changed
+        the workspace or the inputs since the previous command.
         """
         tool_command, *options = arguments
         if tool_command == "plan":
             self._has_destroy_plan = "-destroy" in options
         terragrunt_command = "destroy" if tool_command == "apply" and self._has_destroy_plan else tool_command
-        previous_workspace = self._workspace  # The command can change the workspace.
+        previous_workspace = self._workspace  # `_run_recorded` updates `self.variables`, and so the workspace.
         if tool_command == "init":
             result, call = self._run_init(arguments, variables, run_process)
         elif tool_command == "apply":
@@ -162,18 +164,18 @@ class TerragruntSession:
         result, call = self._run_recorded(run_process, self._invocation(arguments, variables, "init"))
         failed_before_tool = call is None and result.exit_code == 1
         if failed_before_tool and self._dependency_outputs():
-            # A dependency may lack an output, and its `mock_outputs` are often allowed only for `plan`. So let
-            # Terragrunt run `plan`, which starts with `init`. The relay drops the plan itself.
+            # Terragrunt read a dependency and then failed, so an output may be missing. `mock_outputs` are often
+            # allowed only for `plan`, so let Terragrunt run `plan`, which starts with `init`. The relay drops the plan.
             return self._run_recorded(run_process, self._invocation(["plan"], variables, tool_command=None))
         return result, call
 
     def _run_apply(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
         # Terragrunt does not override a `TF_VAR_` variable. Pass the plan's values, so that `timestamp()` is the same.
         planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
-        may_differ = shared_variables(self.config)  # variables such as a token that is new for each command
-        forbidden_options = STOPPING  # options such as -target, which an apply must not add to its plan
-        # The relay compares the apply with its plan, using these settings.
-        plan_check = {"is_teardown": self._has_destroy_plan, "shared": may_differ, "options": forbidden_options}
+        # The relay stops an apply that differs from its plan, except in a teardown. These values adjust that check.
+        shared = shared_variables(self.config)  # the variables that may differ, such as a token for each command
+        options = STOPPING  # the options that the apply must not add, such as -target
+        plan_check = {"is_teardown": self._has_destroy_plan, "shared": shared, "options": options}
         invocation = self._invocation(arguments, {**variables, **planned_inputs}, "apply", saved_plan=plan_check)
         return self._run_recorded(run_process, invocation)
 
@@ -226,10 +228,10 @@ class TerragruntSession:
     def tidy(self, result: ToolResult) -> ToolResult:
         """Return a result whose last lines have paths from the repository root, and each error only once."""
         lines = [line.replace(f"{self._root}/", "") for line in result.last_lines]
-        summary_start = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
-        # Drop Terragrunt's summary if it repeats an error, because the summary can quote the backend's password.
-        # The tool's errors start with `Error` or `Failed to`. If a hook failed, a line such as `Failed to connect` does
-        # not count, because only the summary identifies the hook.
+        summary_start = next((index for index, line in enumerate(lines) if _SUMMARY_START.match(line)), len(lines))
+        # Terragrunt ends with a summary, such as `1 error occurred: ...`, which can quote the backend's password. Drop
+        # the summary if an earlier line reports the error. After a failure in Terragrunt or a hook, only `Error: `
+        # counts, because a hook's own line, such as `Failed to connect`, does not identify the hook.
         error_starts = "Error: " if self._terragrunt_failed else ERROR_STARTS
         is_repeated = any(line.startswith(error_starts) for line in lines[:summary_start])
         return replace(result, last_lines=tuple(lines[:summary_start] if is_repeated else lines))
@@ -322,10 +324,10 @@ class TerragruntSession:
         return found
 
 
-def _check_plan_mode(added: Sequence[str]) -> None:
+def _check_plan_mode(added_arguments: Sequence[str]) -> None:
     for option in ("destroy", "refresh-only"):
-        matching = " ".join(word for word in added if word.lstrip("-").startswith(option))
-        if options_in(matching).get(option):
+        matching = " ".join(word for word in added_arguments if word.lstrip("-").startswith(option))
+        if options_in(matching).get(option):  # This is false for a disabled option, such as `-destroy=false`.
             raise TerraformError(f"`extra_arguments` adds -{option} to `plan`; remove it")
 
 
