@@ -1,6 +1,7 @@
-"""Insert a template's values into its *draft*, which is the rendered YAML with a placeholder for each risky value.
+"""Insert a template's values into its rendered YAML, and escape them so that YAML reads them correctly.
 
-`Insertion` finds the YAML scalar around each placeholder, and escapes the value so that YAML reads it correctly:
+The input is a *draft*: the rendered YAML, with a placeholder for each value that YAML could misread. `Insertion` finds
+the YAML scalar around each placeholder. The kind of that scalar decides how the value is escaped:
 
 | Scalar | Template | Value of `x` | Result |
 | --- | --- | --- | --- |
@@ -11,13 +12,11 @@
 | Quoted | `a: 'v{{ x }}'` | None | The error "null is inserted into a string" |
 | Block | `{{ x }}` in a block after `|` or `>` | Several lines | The lines, indented like the block |
 
-Each placeholder refers to a `Printed`, which has the value, its text, and one of three origins:
+Each placeholder refers to a `Printed`, which has the value, its text, and an *origin* that depends on the expression:
 
     DATA        `{{ x }}`                 YAML syntax is probably accidental, so it is quoted or gets a warning.
     COMPUTED    `{{ x | join(', ') }}`    YAML syntax may be intended, so it is quoted only if YAML would alter it.
     YAML        `{{ x | tojson }}`        The template has already escaped the text, so it stays as it is.
-
-The filter `to_yaml` returns a `YamlText`, whose origin is COMPUTED. The filter `native` returns a `NativeText`.
 """
 
 import re
@@ -85,7 +84,7 @@ class Insertion:
         if span.kind == "comment":
             return " ".join(self._fill(scalar).splitlines())
         values = [self._printed[int(number)] for number in PLACEHOLDER_PATTERN.findall(scalar)]
-        if any(isinstance(printed.value, NativeText) for printed in values):
+        if any(isinstance(printed.value, NativeText) for printed in values):  # the result of the filter `native`
             return self._native(span, scalar, values[0])
         if span.kind == "plain":
             return self._plain(span, scalar, values)
@@ -123,7 +122,7 @@ class Insertion:
             if printed.origin is TextOrigin.YAML:
                 return printed.text
             if isinstance(printed.value, YamlText):
-                # If the result of `to_yaml` starts a line, align its other lines with the first.
+                # The filter `to_yaml` does not indent its result. If the result starts a line, align all its lines.
                 prefix = line_prefix(scalar, match.start())
                 return printed.text.replace("\n", "\n" + (prefix if prefix.isspace() else margin))
             # With a margin of two spaces, "a\nb" is indented, but "a\n  b" is already indented and stays as it is.
@@ -148,14 +147,14 @@ class Insertion:
         prefix = "" if span.in_flow else line_prefix(self._draft, span.start)  # `in_flow` means inside `[]` or `{}`
         if PLACEHOLDER_PATTERN.fullmatch(scalar):
             value = values[0].value
-            if isinstance(value, YamlText):  # Block YAML must start a line. In any other position, write JSON.
+            if isinstance(value, YamlText):  # `to_yaml` writes block YAML, which must start a line. Else, write JSON.
                 return pasted.replace("\n", "\n" + prefix) if _starts_line(span, prefix) else flow_text(value.value)
             if not isinstance(value, str):
                 return pasted if isinstance(value, bool) else flow_text(value)
         return self._plain_string(span, scalar, values, pasted, prefix)
 
     def _plain_string(self, span: Span, scalar: str, values: list[Printed], pasted: str, prefix: str) -> str:
-        """Return `pasted`, or a quoted string if YAML would alter or reject it. `prefix` precedes it on its line."""
+        """Return the text for a plain scalar that contains a string. `prefix` is the text before it on its line."""
         has_data_value = any(printed.origin is TextOrigin.DATA for printed in values)
         events = _parse_in_position(pasted, span, prefix)  # empty if the text is invalid YAML
         parsed_string = _plain_scalar_value(events)  # None unless YAML reads one plain scalar
@@ -163,7 +162,9 @@ class Insertion:
         if any(printed.origin is TextOrigin.YAML for printed in values):
             return pasted
         intended = self._fill(_parse_scalar(f"- {scalar}") or scalar)
-        if parsed_string in (intended, intended.strip()):  # YAML reads the intended characters, as in `web` or `1.10`.
+
+        # Case 1: YAML reads the intended characters, as in `web` or `1.10`. Only DATA needs further checks.
+        if parsed_string in (intended, intended.strip()):
             if not has_data_value:
                 return pasted
             if parsed_string == intended:
@@ -172,12 +173,13 @@ class Insertion:
                 self._warn("YAML removes the whitespace around an inserted string")
             return pasted
 
-        # YAML misreads the string. Quote it, unless the author may have meant it as YAML syntax.
-        is_altered = parsed_string is not None  # as in `build #42`
-        is_invalid_data = has_data_value and not events  # as in `*.example`
-        if (is_altered or is_invalid_data) and not _may_be_structure(pasted, span, prefix, has_data_value):
+        # Case 2: YAML reads a different string (`build #42`), or rejects DATA (`*.example`). Quote the text.
+        reads_as_string = parsed_string is not None
+        is_invalid_data = has_data_value and not events
+        if (reads_as_string or is_invalid_data) and not _may_be_structure(pasted, span, prefix, has_data_value):
             return flow_text(intended)
-        if has_data_value:  # as in `[a, b]`, which may be intended as a list
+        # Case 3: The text may be intended as YAML syntax, such as the list `[a, b]`. Leave it unquoted.
+        if has_data_value:
             self._warn("an inserted string is parsed as YAML")
         return pasted
 
@@ -194,7 +196,8 @@ class Insertion:
         return text
 
     def _report_suspects(self, scalar: str, *, may_be_yaml: bool) -> None:
-        """Report the `parts` of each printed text that are probably mistakes, such as the None in `vNone`."""
+        """Report each suspect in `Printed.parts`: a value that is probably a mistake, such as the None in `vNone`."""
+        # `may_be_yaml` reduces the error for a list such as `['a']` to a warning. `fills_quotes` selects the fix.
         fills_quotes = scalar[0] in "'\"" and bool(PLACEHOLDER_PATTERN.fullmatch(scalar[1:-1]))
         check = partial(suspect_problem, raw_hint=self._raw_hint, fills_quotes=fills_quotes, may_be_yaml=may_be_yaml)
         for line, content in enumerate(scalar.split("\n"), self._line):
@@ -252,7 +255,7 @@ def _parse_scalar(text: str) -> str | None:
 def _value_events(text: str) -> list[yaml.Event]:
     """Return the first parser events for VALUE in `key: VALUE`, `- VALUE` or `[VALUE]`, or [] for invalid YAML."""
     try:
-        # A single scalar has at most 8 events. The list for a structure may be cut off, but still has several left.
+        # Callers only check for a single scalar, whose document has at most 8 events. Any higher limit would do.
         events = list(islice(yaml.parse(text, Loader=yaml.CBaseLoader), 12))
     except (yaml.YAMLError, UnicodeError):
         return []

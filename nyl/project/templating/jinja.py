@@ -6,8 +6,8 @@ Rendering has two steps. Jinja first produces a *draft*, in which `Printer` puts
 could misread. An `Insertion` then replaces the placeholders with escaped values.
 
 Many files contain the same expressions and loops, so a template is split into *pieces*, here `size: ` and
-`{{ values.size }}`. `TemplateEngine` compiles each piece once. Its method `at` returns a `TemplateContext` for one set
-of variables, which renders each piece once. A template that cannot be split, such as one with `set`, is rendered whole.
+`{{ values.size }}`. A template that cannot be split, such as one with `set`, is rendered whole. `TemplateEngine`
+compiles each piece once. A `TemplateContext` is a renderer for one set of variables, and renders each piece once.
 """
 
 import re
@@ -95,16 +95,16 @@ class TemplateEngine:
         return TemplateContext(self, context)
 
     def start(self) -> None:
-        """Reset the counts of steps and memory. Call this before each template, because its pieces share the limits."""
+        """Reset the counts of steps and memory. Call this once per template, so that its pieces share the limits."""
         self._environment.steps = self._environment.allocated = 0
 
     def evaluate(self, text: str, context: Mapping[str, Any]) -> str:
-        """Render one piece to its final text instead of a draft. Raises TemplateFailed."""
+        """Render one piece to its final text, within the limits since the last `start`. Raises TemplateFailed."""
         return self.insert(self.draft(text, context)).text
 
     def insert(self, draft: str) -> Insertion:
         """Replace a draft's placeholders. Raises TemplateFailed if the result is too large."""
-        printed = self._printer.printed  # This list is never cleared, because cached drafts refer to its indexes.
+        printed = self._printer.printed  # the value of every placeholder so far, by the placeholder's number
         growth = sum(len(printed[int(match[1])].text) - len(match[0]) for match in PLACEHOLDER_PATTERN.finditer(draft))
         self.check_size(len(draft) + growth)
         return Insertion(draft, printed, self._rules.scalars, self._rules.raw_hint)
@@ -159,7 +159,7 @@ class TemplateEngine:
         return Template.from_code(self._environment, code, self._environment.globals)
 
     def _run(self, template: Template, variables: Mapping[str, Any]) -> str:
-        self._printer.start()  # The printer forgets which values looked like mistakes, but keeps `printed`.
+        self._printer.start()  # This keeps `printer.printed`, because cached drafts still refer to those values.
         try:
             return self._environment.run(template, variables)
         except Exception as error:  # also any Python error that an expression of the template raises
@@ -199,8 +199,8 @@ class TemplateContext:
         self._drafts: dict[str, str] = {}
         # Cache the last template's rendering and source lines, because callers look up many of its lines in a row.
         self._last_rendering: _Rendering | None = None
-        self._traced_text = ""
-        self._traced_lines: list[int] = []
+        self._last_mapped_text = ""
+        self._last_source_lines: list[int] = []
 
     def render(self, text: str) -> str:
         """Render a template. Raises TemplateFailed."""
@@ -210,7 +210,7 @@ class TemplateContext:
         """Return the problems with the values that a template inserts, each with its source line."""
         rendering = self._render(text)
         located = (
-            replace(problem, line=self._source_line(rendering.source, problem.line))
+            replace(problem, line=self._source_line_of(rendering.source, problem.line))
             for problem in rendering.insertion.problems
         )
         return tuple(dict.fromkeys(located))
@@ -221,7 +221,7 @@ class TemplateContext:
             rendering = self._render(text)
         except TemplateFailed:
             return 1
-        return self._source_line(rendering.source, rendering.insertion.draft_line(rendered_line))
+        return self._source_line_of(rendering.source, rendering.insertion.draft_line(rendered_line))
 
     def _render(self, text: str) -> _Rendering:
         if self._last_rendering is None or self._last_rendering.template != text:
@@ -247,15 +247,18 @@ class TemplateContext:
         self._engine.check_size(sum(map(len, drafts)))
         return "".join(drafts)
 
-    def _source_line(self, text: str, draft_line: int) -> int:
-        if self._traced_text != text:
-            self._traced_lines = self._trace_lines(text)
-            self._traced_text = text
-        lines = self._traced_lines
+    def _source_line_of(self, text: str, draft_line: int) -> int:
+        if self._last_mapped_text != text:
+            self._last_source_lines = self._source_lines_of_draft(text)
+            self._last_mapped_text = text
+        lines = self._last_source_lines
         return lines[min(draft_line, len(lines)) - 1] if lines else 1
 
-    def _trace_lines(self, text: str) -> list[int]:
-        """Return the source line of each line of the draft. A line that a loop prints twice is listed twice."""
+    def _source_lines_of_draft(self, text: str) -> list[int]:
+        r"""Return the source line of each line of the draft. Each piece adds the draft lines that start in it.
+
+        If `x` prints two lines, the pieces `a: `, `{{ x }}` and `\nb: 2` add [1], [1] and [2], which gives [1, 1, 2].
+        """
         pieces = split_template(text)
         if pieces is None:
             return self._engine.template_lines(text, self._variables)
@@ -263,23 +266,21 @@ class TemplateContext:
         newlines_so_far = 0
         for piece in pieces:
             draft = self._draft_piece(piece)
-            # Each piece adds an entry for each draft line that starts in it. For example, the piece `size: ` adds its
-            # line, and the next piece, `{{ values.size }}`, only continues that line.
-            continues_line = len(source_lines) > newlines_so_far
+            continues_line = len(source_lines) > newlines_so_far  # An earlier piece has started the current line.
             # If a tag's output is empty or ends with a newline, the following line starts in the next piece.
             starts_last_line = piece.is_literal or (draft and not draft.endswith("\n"))
             newlines = draft.count("\n")
-            started_lines = range(1 if continues_line else 0, newlines + 1 if starts_last_line else newlines)
-            source_lines += self._source_lines_in_piece(piece, started_lines)
+            started_indexes = range(1 if continues_line else 0, newlines + 1 if starts_last_line else newlines)
+            source_lines += self._source_lines_of_piece(piece, started_indexes)
             newlines_so_far += newlines
         return source_lines
 
-    def _source_lines_in_piece(self, piece: Piece, indexes: range) -> list[int]:
-        """Return the source line of each of the lines `indexes` in a piece's draft. The indexes count from 0."""
+    def _source_lines_of_piece(self, piece: Piece, indexes: range) -> list[int]:
+        """Convert 0-based line indexes in a piece's draft to 1-based line numbers in the whole template."""
         if piece.is_literal or not indexes:
             return [piece.line + index for index in indexes]
-        lines_in_piece = self._engine.template_lines(piece.text, self._variables)  # counted from 1, or [] on failure
-        return [piece.line + lines_in_piece[index] - 1 if lines_in_piece else piece.line for index in indexes]
+        line_numbers = self._engine.template_lines(piece.text, self._variables)  # 1-based in the piece, or []
+        return [piece.line + line_numbers[index] - 1 if line_numbers else piece.line for index in indexes]
 
     def _draft_piece(self, piece: Piece) -> str:
         if piece.is_literal:
@@ -304,8 +305,8 @@ class _Dialect(NodeTransformer):
 
     def visit_Call(self, node: nodes.Call) -> nodes.Node:
         function = node.node
-        self.generic_visit(node)
-        node.node = function  # The visit has made `values.items` a key, but `values.items()` must call the method.
+        self.generic_visit(node)  # This rewrites the arguments, and everything before the last dot of `function`.
+        node.node = function  # Undo only the rewrite of the last attribute, so that `values.items()` calls the method.
         return node
 
     def generic_visit(self, node: nodes.Node, *args: Any, **kwargs: Any) -> nodes.Node:

@@ -2,7 +2,8 @@
 
     held    dev    database    Held by ci since 2026-05-01    lift the hold with `nyl resume -e dev --unit database`
 
-`attention_items` collects the items from each environment's `section` of the report.
+`attention_items` collects the items from each `section`, which is one environment's part of the report. A unit's
+`verdict` is its status, such as `held`. An item's `label` is the word in the first column, and its `tone` is the color.
 
 The page may be published, and a diagnostic can quote tool output, source lines and resolved values. An item therefore
 shows the documented meaning and remedy of the diagnostic's code, unless that code is listed as safe.
@@ -117,7 +118,7 @@ def unit_note(unit: UnitReport) -> str:
 
 
 def _with_caution(item: Item, section: EnvironmentReport) -> Item:
-    """A plain `nyl reconcile` would undo a rollback or hotfix. If the fix suggests one, prepend that warning."""
+    """If the fix suggests a plain reconcile, prepend any caution, such as "a plain reconcile undoes the rollback"."""
     if section.caution and lacks_caution(item.fix, section.environment):
         return replace(item, fix=Sentence(section.caution, "; ", item.fix))
     return item
@@ -131,10 +132,10 @@ def _safe_item(diagnostic: Diagnostic, environment: str) -> Item:
     names = {"ENV": environment, "UNIT": unit}
     remedy = re.sub(r"\b(ENV|UNIT)\b", lambda match: names[match[0]] or match[0], documented["remedy"])
     documented_fix = Sentence(*_with_commands(remedy), " For the full message, run ", command("status", environment))
-    status = diagnostic_status(diagnostic)
+    label = diagnostic_status(diagnostic)
     return Item(
-        tone_of(status),
-        status,
+        tone_of(label),
+        label,
         environment,
         unit,
         diagnostic.message if code in _SAFE_MESSAGES else documented["meaning"],
@@ -167,7 +168,7 @@ def _diagnostic_items(section: EnvironmentReport) -> Iterator[Item]:
         if unit and diagnostic.code in _UNIT_MESSAGES:
             message = ": ".join(filter(None, (_UNIT_MESSAGES[diagnostic.code], unit_note(unit))))
             yield replace(item, tone=tone_of(unit.verdict), label=unit.verdict, message=message)
-        # `_hold_items` and `_attestation_and_health_items` cover these two codes.
+        # Skip these two codes, because `_hold_items` and `_attestation_and_health_items` create their items.
         elif diagnostic.code not in (Code.UNIT_HELD, Code.ATTESTATION_FAILED):
             yield item
 
@@ -229,6 +230,7 @@ def _promotion_items(section: EnvironmentReport) -> Iterator[Item]:
         # Skip a promotion that a reconcile has tried without success. Its failed or waiting units have separate items.
         if promotion.record and not (promotion.record.applied or promotion.record.problem):
             message = f"Promotion {promotion.record.sequence} from {promotion.source_environment} is not applied"
+            # `continuation` is a `nyl reconcile` with options such as --source, which keep a rollback in place.
             fix = Sentence("run ", section.continuation or command("reconcile", name))
             yield Item(Tone.WAIT, "promoted", name, "", message, fix)
         if promotion.ready:
@@ -238,24 +240,24 @@ def _promotion_items(section: EnvironmentReport) -> Iterator[Item]:
 
 
 def _remaining_work_items(section: EnvironmentReport) -> Iterator[Item]:
-    """Yield one item per state for the waiting units that have no item yet, such as `1 unit to run: web`."""
+    """Yield one item per status for the units with work left, such as `1 unit to run: web`."""
     name = section.environment
-    # After a rollback, `continuation` is a `nyl reconcile` with options such as --source, so that it does not undo it.
-    run = section.continuation or command("reconcile", name)
-    reconcile = Sentence("review ", command("plan", name), ", then run ", run)
-    covered = _units_needing_no_item(section)
+    reconcile_command = section.continuation or command("reconcile", name)
+    reconcile = Sentence("review ", command("plan", name), ", then run ", reconcile_command)
+    skipped_units = _units_needing_no_item(section)
     without_teardown = {entry.unit for entry in section.leaving if entry.effect is not LeavingEffect.TEARDOWN}
     by_verdict = defaultdict[UnitState, list[str]](list)
-    unchecked: list[str] = []  # units whose receipt shows no change, but that are not confirmed as current
-    kept: list[str] = []  # removed units whose resources remain
+    unchecked: list[str] = []
+    kept: list[str] = []  # removed units whose resources will remain
     for unit in section.units:
-        if unit.unit in covered:
+        if unit.unit in skipped_units:
             continue
+        # If nyl has not evaluated a unit's inputs, the unit is READY although its receipt still counts as "current".
         if unit.verdict is UnitState.READY and unit.receipt == "current":
             unchecked.append(unit.unit)
         elif unit.verdict is UnitState.PENDING_TEARDOWN and unit.unit in without_teardown:
             kept.append(unit.unit)
-        elif isinstance(unit.verdict, UnitState):
+        elif isinstance(unit.verdict, UnitState):  # In a plan or a run, a verdict is an action or a result instead.
             by_verdict[unit.verdict].append(unit.unit)
 
     if unchecked:
@@ -265,16 +267,16 @@ def _remaining_work_items(section: EnvironmentReport) -> Iterator[Item]:
     if kept:
         message = f"{counted(len(kept), 'unit')} to remove without a teardown: {enumerated(kept, _MAX_NAMES)}"
         yield Item(tone_of(UnitState.PENDING_TEARDOWN), UnitState.PENDING_TEARDOWN, name, "", message, reconcile)
-    for state, description, fix in (
+    for verdict, description, fix in (
         (UnitState.READY, "to run", reconcile),
         (UnitState.PENDING_TEARDOWN, "to tear down", reconcile),
         (UnitState.TEARING_DOWN, "being torn down", reconcile),
         (UnitState.BLOCKED, "blocked", Sentence("see the causes with ", command("status", name))),
     ):
-        if units := by_verdict[state]:
+        if units := by_verdict[verdict]:
             message = f"{counted(len(units), 'unit')} {description}: {enumerated(units, _MAX_NAMES)}"
-            label = pending_state(section.units) if state is UnitState.READY else state  # such as "outdated"
-            yield Item(tone_of(state), label, name, "", message, fix)
+            label = pending_state(section.units) if verdict is UnitState.READY else verdict  # such as "outdated"
+            yield Item(tone_of(verdict), label, name, "", message, fix)
 
 
 def _units_needing_no_item(section: EnvironmentReport) -> set[str | None]:

@@ -3,7 +3,7 @@
 The *shown record* is the first of two hidden lines at the end of the comment:
 
     <!-- nyl:shown v1 BASE64 -->    the shown record
-    <!-- nyl:plan v1 BASE64 -->     the *plan summary* (`read_record`, `with_record`), which only informs reviewers
+    <!-- nyl:plan v1 BASE64 -->     the *plan summary*, which only informs reviewers
 
 1. `shown_line` writes the shown record from the parts of the plan that fit into the comment.
 2. `with_first_shown` adds the time at which each change first appeared.
@@ -37,7 +37,7 @@ _SHOWN_LINE = re.compile(
 )
 """Only the end of a comment counts, because the plans above it contain arbitrary text."""
 Displayed = tuple[str, str, ShownUnit]
-"""An environment, a unit and the changes that one part of the comment, such as an alert, shows for it."""
+"""An environment's name, a unit's name, and the unit's changes that one part of the comment shows."""
 
 
 class Replacements(Struct, frozen=True, omit_defaults=True):
@@ -53,16 +53,17 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
 
     @classmethod
     def of(cls, unit: UnitReport) -> "Replacements":
-        """Describe a planned unit. `inputs` is one of three kinds of hash, and the run accepts a match of any kind."""
-        targets = replacement_targets(unit.resources or (), unit.resource_values)
+        """Describe a planned unit. The plan decides which hash becomes `inputs`, and the run accepts any of them."""
+        digests = replacement_targets(unit.resources or (), unit.resource_values)
         provisional_plan = unit.forecast
-        if provisional_plan is None:
-            return cls(unit.execution_key, targets)
+        if provisional_plan is None:  # An ordinary plan has the unit's real execution key.
+            return cls(unit.execution_key, digests)
+        # A provisional plan has its own key. Use that key if the plan shows the new values and has guessed no input.
         has_guessed_inputs = bool(provisional_plan.provisional_values)  # outputs of a producer that has yet to run
-        if unit.resource_values and not has_guessed_inputs:  # The plan shows the values that the run should apply.
-            return cls(provisional_plan.execution_key, targets)
-        # The plan does not determine the new values, so use the hash that omits the producers' outputs.
-        return cls(unit.inputs_digest, targets)
+        if unit.resource_values and not has_guessed_inputs:
+            return cls(provisional_plan.execution_key, digests)
+        # Otherwise, the plan does not determine the new values, so use the hash that omits the producers' outputs.
+        return cls(unit.inputs_digest, digests)
 
 
 class ShownEnvironment(Struct, frozen=True):
@@ -106,14 +107,14 @@ class ShownEnvironment(Struct, frozen=True):
         return {change: min(time, last_edit) for change, time in zip(changes, self.since, strict=True)}
 
     def comment_on(self, unit: str, number: int) -> PlanComment:
-        """Return one unit's part of the shown record of pull request `number`."""
+        """Return what the comment of pull request `number` shows for one unit, in the form that a run checks."""
         is_fully_pending = unit in self.pending
-        pending_part = self.pending_destructions.get(unit)  # set only if the unit is partly pending
+        pending_destructions = self.pending_destructions.get(unit)
         replacements = self.replacements.get(unit, Replacements())
         return PlanComment(
             number,
             own=self.units.get(unit, ShownUnit()),
-            pending=pending_part,
+            pending=pending_destructions,
             inputs=replacements.inputs,
             targets=replacements.targets,
             on_base=is_fully_pending,
@@ -173,7 +174,7 @@ def with_first_shown(comment: str, now: int, limit: int, *, previous_comment: st
         earlier_times = previous.first_shown(last_edit) if previous and previous.project == shown.project else {}
         environments[name] = replace(shown, since=tuple(earlier_times.get(change, now) for change in shown.changes()))
     with_times = _SHOWN_LINE.sub(_record_line(replace(record, environments=environments)), comment)
-    # If the times make the comment too long, shrink the plan summary, because it approves nothing.
+    # If the times make the comment too long, read the plan summary and append a smaller one. It approves nothing.
     if len(with_times.encode()) > limit and (plan_summary := read_record(with_times)):
         without_summary = with_times.rstrip().removesuffix(last_line(with_times))
         with_times = with_record(without_summary, plan_summary, limit)
@@ -192,17 +193,17 @@ def _record_line(record: ShownRecord) -> str:
 
 def _shown_environment(environment: EnvironmentReport, shown_by_unit: Mapping[str, ShownUnit]) -> ShownEnvironment:
     plans = [plan for plan in environment.units if plan.unit in shown_by_unit]
-    fully_pending_units = tuple(plan.unit for plan in plans if plan.on_base)  # `on_base` means fully pending.
+    fully_pending_units = tuple(plan.unit for plan in plans if plan.on_base)  # The base branch has the same work.
     with_own_changes = [plan for plan in plans if not (plan.on_base or plan.is_uncompared)]
     own_changes = {plan.unit: shown_by_unit[plan.unit] for plan in with_own_changes}
     pending_destructions = {}
     for plan in with_own_changes:
-        if plan.pending is None:  # None of this unit's destructions are pending.
+        if plan.pending is None:  # The base branch plans none of this unit's destructions.
             continue
         shown = shown_by_unit[plan.unit]
-        all_pending = set(plan.pending.resources)
-        own = tuple(change for change in shown.resources if change not in all_pending)
-        pending_changes = tuple(change for change in shown.resources if change in all_pending)
+        planned_on_base = set(plan.pending.resources)
+        own = tuple(change for change in shown.resources if change not in planned_on_base)
+        pending_changes = tuple(change for change in shown.resources if change in planned_on_base)
         own_changes[plan.unit] = replace(shown, resources=own)
         pending_destructions[plan.unit] = replace(plan.pending, resources=pending_changes)
     return ShownEnvironment(

@@ -54,8 +54,8 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     `online` is the remote's store. The remote's dead runs are left for a later import. Raises, without publishing:
 
     * NYL-LEASE-HELD: a local or remote run is in progress.
-    * NYL-LEASE-BROKEN: the local lease is broken, or the remote's lease is broken and there is no local work.
-    * NYL-STATE-DIVERGED: the remote has lost commits.
+    * NYL-LEASE-BROKEN: `nyl lease break` was run on the local lease, or on the remote's if there is no local work.
+    * NYL-STATE-DIVERGED: the remote's history was rewritten. This is unrelated to the result `has_diverged`.
     * NYL-PUSH-REFUSED: the remote rejected the push.
     """
     access = online.access
@@ -63,11 +63,12 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     work = local_work(access, last_seen_tips)
     check_no_active_local_run(access.refs, work)
     if work.is_nothing:
-        # A broken lease is an error only here. Local work blocks `nyl recover`, so it must be possible to publish it.
+        # Reject a broken remote lease only if there is no local work. The fix for that lease is `nyl recover`, which
+        # fails until the local work is published. Each command would otherwise wait for the other.
         check_lease_not_broken(online, request, wait)
         return Published({})
     fetched = access.fetch_tips()
-    access.seen.check(fetched.commits)  # Raises if the remote has lost commits.
+    access.seen.check(fetched.commits)  # Raises NYL-STATE-DIVERGED.
     remote_has_no_state = all(fetched.at(ref) is None for ref in access.refs.state)
     if remote_has_no_state:
         # For example, the state was created with --local. Taking the lease would fail, because it also reads the state.
@@ -79,18 +80,17 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
                 raise operation_cancelled(access.refs.environment, request.operation)
             published = _push_under_lease(access, session)
         finally:
-            # Release the lease, but ignore a failure to do so, which would hide the result of the push.
-            session.abandon()
+            session.abandon()  # This releases the lease and ignores errors, which would hide the result of the push.
     if not published.has_diverged:
         _delete_local_refs(access, work.tips)
     return published
 
 
 def check_lease_not_broken(online: StateStore, request: "RunRequest", wait: timedelta | None) -> None:
-    """Raise NYL-LEASE-BROKEN if the remote's lease is broken, unless another command imports its run within `wait`."""
+    """Raise NYL-LEASE-BROKEN if the remote's lease is broken, and no other command recovers it within `wait`."""
     access = online.access
     if breaks_of(access.lease(access.fetch_tips())):
-        # Take the lease only to wait for it. With `imports=False`, `take` rejects a lease that is still broken.
+        # `take` waits, and with `imports=False` it raises the error. If it succeeds, give the lease back unused.
         session = online.take(replace(request, imports=False), wait)
         session.release()
 
@@ -141,12 +141,12 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
         *map(refs.evidence, local_tips.of_runs(RunRefKind.EVIDENCE)),
     }
     updates = [RefUpdate(ref, commit, None) for ref, commit in local_tips.commits.items() if ref in refs_to_publish]
-    # Suppose that run A imported run B, pushed its transition commit, and died before it renamed B's run ref to an
-    # evidence ref. A's lease is then LANDED, and lists B as `retired`. Publish B's run ref as the evidence ref.
+    # A LANDED lease remains if a run died after its transition commit, before it cleaned up. `retired` lists the
+    # imported runs whose run refs it had yet to rename to evidence refs. Publish those refs under their new names.
     if work.lease and work.lease.state is LeaseState.LANDED:
-        retired_runs = work.lease.retired
+        runs_to_rename = work.lease.retired
         run_tips = local_tips.of_runs(RunRefKind.RUNS)
-        updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in retired_runs if run in run_tips]
+        updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in runs_to_rename if run in run_tips]
     return updates
 
 

@@ -4,7 +4,7 @@ Suppose that a reconcile of `dev` was killed, and its lease lasts for another ho
 
 1. `nyl lease break` calls `break_lease`, which marks the lease as broken. A `Break` in it records who did that and why.
 2. The next run takes the lease, imports the dead run, and records the break in its transition commit. Until then, the
-   break is *unrecorded*, and the new lease carries it in the list `taken_over`.
+   break is *unrecorded*. A lease's field `taken_over` lists the unrecorded breaks of the leases that it has replaced.
 
 Step 2 fails if nyl's state is unusable, for example after its refs were deleted. The broken lease then also blocks the
 commands that would repair the state, because they import no runs. `nyl recover` deletes it with `release_broken`.
@@ -33,7 +33,6 @@ from nyl.state.storage.push_errors import contended, push_refused
 from nyl.state.storage.writer import Committer
 
 _BREAK_TRIES = 5
-"""The number of attempts to break a lease that other writers keep changing."""
 
 
 def break_lease(
@@ -55,15 +54,16 @@ def break_lease(
     for _ in range(_BREAK_TRIES):
         now = access.clock.now()
         lease_commit = fetched.lease
-        lease = access.coordination.lease(lease_commit) if lease_commit else None
-        held_lease = _lease_to_break(refs, lease, access.coordination.runs(fetched, known={}), now)  # no cached runs
+        fetched_lease = access.coordination.lease(lease_commit) if lease_commit else None
+        # `held_lease` is `fetched_lease`, or a rebuilt lease if the lease ref of a live run was deleted.
+        held_lease = _lease_to_break(refs, fetched_lease, access.coordination.runs(fetched, known={}), now)
         if held_lease is None:
             return None
         # Remember the first holder, so that a retry never breaks the lease of a run that started in the meantime.
         run = held_lease.run if run is None else run
         if held_lease.run != run:
             raise _other_holder_error(refs, run, held_lease)
-        broken = _mark_broken(held_lease, lease, Break(held_lease.run, str(identity), now, reason))
+        broken = _mark_broken(held_lease, fetched_lease, Break(held_lease.run, str(identity), now, reason))
         spec = Committer(identity, now).lease(broken, (lease_commit,) if lease_commit else ())
         (broken_commit,) = access.writer.write([spec])
         result = access.push([RefUpdate(refs.lease, broken_commit, lease_commit)], "break")
@@ -142,27 +142,27 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     Returns the IDs of the dead runs, or no IDs if the lease was not broken. Raises the errors of `take`. If the lease
     cannot be deleted, it stays broken, and the error is NYL-PUSH-REFUSED.
     """
-    # 1. Take the lease, which fails if a live run has it. The `Grant` has the dead runs and this command's `position`.
+    # 1. Replace the broken lease with this command's own lease. This fails if a live run has the lease.
     grant = take(access, request, wait)
-    own_position = grant.position  # this command's new `lease`, that lease's commit, and this command's `run` record
+    own = grant.position  # this command's lease, that lease's commit, and this command's run record
     runs_to_import = grant.runs
     now = access.clock.now()
     committer = Committer(request.identity, now)
-    unrecorded_breaks = own_position.lease.taken_over
-    if not unrecorded_breaks:  # The lease was not broken, so only release it again.
-        withdraw_quietly(access, committer, own_position, runs_to_import)
+    unrecorded_breaks = own.lease.taken_over
+    if not unrecorded_breaks:  # `take` has replaced no broken lease, so undo step 1.
+        withdraw_quietly(access, committer, own, runs_to_import)
         return ()
-    # 2. Delete the lease, and write its breaks to a run record in the same push.
+    # 2. Delete this command's lease, and write its breaks to a run record in the same push.
     records = _records_after_break(grant, now)
     run_updates = _commit_records(access, committer, records, runs_to_import)
-    lease_deletion = RefUpdate(access.refs.lease, new=None, expected=own_position.lease_commit)
+    lease_deletion = RefUpdate(access.refs.lease, new=None, expected=own.lease_commit)
     result = access.push([lease_deletion, *run_updates], "release")
     if not result.accepted:
         # A run that was presumed dead may have moved its ref. Try again without the run records.
         result = access.push([lease_deletion], "release")
         # Check with a fetch, because the push may have succeeded without a response.
-        if not result.accepted and access.fetch_tips().lease == own_position.lease_commit:
-            withdraw_quietly(access, committer, own_position, runs_to_import)  # A release restores the broken lease.
+        if not result.accepted and access.fetch_tips().lease == own.lease_commit:
+            withdraw_quietly(access, committer, own, runs_to_import)  # Undo step 1, and restore the broken lease.
             raise push_refused(access.refs, result, access.remote.description)
     return tuple(sorted({*records, *runs_to_import}))
 
@@ -171,7 +171,7 @@ def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
     """Return the dead runs' records that must be rewritten when their broken lease is deleted, by run.
 
     Without the broken lease, a run whose deadline has not passed would look alive again, so its deadline becomes `now`.
-    The newest run's record also receives the lease's unrecorded breaks.
+    The newest run's record also receives the unrecorded breaks. If no dead run is left, a placeholder record does.
     """
     runs = grant.runs
     records = {run: replace(ref.record, deadline=now) for run, ref in runs.items() if is_live(ref.record, now)}
@@ -179,14 +179,14 @@ def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
         newest_run = max(runs)  # run IDs sort by time
         newest_record = records.get(newest_run, runs[newest_run].record)
     else:
-        newest_record = _record_from_lease(grant, now)
+        newest_record = _placeholder_record(grant, now)
     breaks = (*newest_record.breaks, *grant.position.lease.taken_over)
     return {**records, newest_record.run: replace(newest_record, breaks=breaks)}
 
 
-def _record_from_lease(grant: Grant, now: Instant) -> RunRecord:
-    """Build a finished run record to store the breaks in, for a previous holder that left no run ref to import."""
-    previous_lease = grant.replaced or grant.position.lease  # `replaced` is the lease that `take` found, if any.
+def _placeholder_record(grant: Grant, now: Instant) -> RunRecord:
+    """Build a finished run record for the broken lease's holder, which has left no run ref to store the breaks in."""
+    previous_lease = grant.replaced or grant.position.lease  # `replaced` is always set, as it supplied the breaks.
     own_record = grant.position.run  # This command's record supplies the remaining fields.
     return replace(
         own_record,

@@ -5,14 +5,14 @@ its *signals ref*, to which `nyl hold` pushes holds during a run. The caller cho
 
     The run                              Method                            Run ref  Signals ref
     ends normally, or did nothing        release_and_delete_refs           deleted  deleted
-    is cancelled after its transition    release_keeping_unrecorded_holds  deleted  kept if the transition lacks a hold
+    is cancelled after its transition    release_keeping_unrecorded_holds  deleted  kept if it has an unrecorded hold
     is cancelled with progress or holds  release_for_import                kept     kept if it has a hold
 
 A *late hold* arrives after the run's last fetch. It moves the signals ref, so a push that would delete that ref fails.
-If the method keeps the signals ref or the run ref, it pushes again and keeps the hold. Otherwise, it changes no refs.
+If the method keeps a ref anyway, it pushes again and keeps the hold too. Otherwise, the lease is not released.
 
-Suppose that the run took the lease after `nyl lease break`, and ends without the transition commit that records the
-break. The push then restores the broken lease instead of deleting the lease, so that the next run records the break.
+The transition commit records the holds that the run knows, and any other hold is *unrecorded*. The same push marks the
+lease as *landed*. Other runs may replace a landed lease without waiting.
 """
 
 from collections.abc import Mapping
@@ -30,7 +30,6 @@ from nyl.state.storage.coordination import RefTips
 from nyl.state.storage.push_errors import contended
 
 _RELEASE_ATTEMPTS = 5
-"""Push attempts while this run's refs keep moving."""
 
 
 class Released(Struct, frozen=True):
@@ -40,7 +39,7 @@ class Released(Struct, frozen=True):
     error: NylError | None = None
     """Set by `Session` if the release failed after the transition commit. The remaining refs block no other run."""
     ended: bool = True
-    """Whether the lease was released. If `late_holds` prevented that, the run must record them, and release again."""
+    """False if `late_holds` prevented the release. The run must then record those holds, and release again."""
 
 
 class LeaseRelease:
@@ -54,11 +53,11 @@ class LeaseRelease:
         self._own_refs = own
         self._grant = grant
         self.has_committed = False
-        """Whether the transition commit was pushed. From then on, the lease blocks no other run."""
+        """Whether the transition commit was pushed, so that the lease has landed."""
         self.imported_refs = Consumed()
         """The refs of the dead runs that this run has imported, to delete together with its own."""
         self.committed_holds: Mapping[str, Hold] = {}
-        """The holds that the run knew when it pushed the transition commit."""
+        """The holds that the transition commit records."""
         self.is_released = False
 
     def release_and_delete_refs(self, handover: Handover | None = None) -> Released:
@@ -71,9 +70,9 @@ class LeaseRelease:
         return Released(late_holds=_new_holds(known_holds, self._own_refs.holds), ended=is_released)
 
     def release_keeping_unrecorded_holds(self) -> Released:
-        """Release the lease and delete the run ref. Keep the signals ref if the transition commit lacks a hold."""
+        """Release the lease and delete the run ref. Keep the signals ref if it has an unrecorded hold."""
         unrecorded_holds = _new_holds(self.committed_holds, self._own_refs.holds)
-        # If a late hold prevents the release, the refs can stay, because the lease no longer blocks other runs.
+        # Report success even if a late hold prevents the release, because a landed lease blocks no other run.
         self._release(keep_run_ref=False, keep_signals=bool(unrecorded_holds))
         return Released()
 
@@ -104,10 +103,11 @@ class LeaseRelease:
         sent_lease_commits = set[str | None]()
         unexplained_failures = 0
         for _ in range(_RELEASE_ATTEMPTS):
-            # 1. Push. `restored` is the commit that restores a broken lease. Usually it is None, which deletes the ref.
-            restored = write_lease_to_restore(self._access, own_refs.committer, own_refs.position, self._grant.runs)
-            sent_lease_commits.add(restored)
-            updates = self._own_updates(restored, new_run_commit, keep_signals or own_refs.holds != known_holds)
+            # 1. Push. `new_lease` is usually None, which deletes the lease. But if this run has replaced a lease after
+            # `nyl lease break`, and has not recorded the break, `new_lease` restores the broken one for the next run.
+            new_lease = write_lease_to_restore(self._access, own_refs.committer, own_refs.position, self._grant.runs)
+            sent_lease_commits.add(new_lease)
+            updates = self._own_updates(new_lease, new_run_commit, keep_signals or own_refs.holds != known_holds)
             updates += self.imported_refs.updates(fetched)
             result = handover.release(self._access, updates) if handover else self._access.push(updates, "release")
             if own_refs.is_confirmed_by(result):
@@ -128,11 +128,11 @@ class LeaseRelease:
     def _shows_release(self, fetched: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
         """Return whether the fetched refs show that the lease is released."""
         position = self._own_refs.position
-        # After the transition commit, another run may take the lease. Any change of the ref then counts as a release.
+        # If the lease has landed, another run may have taken it. Any change of the ref then counts as a release.
         if self.has_committed and fetched.lease != position.lease_commit:
             return True
         # Otherwise, the lease and the run ref must have the values that one of the attempts pushed.
-        run_ref = self._access.refs.run(position.run.run)
+        run_ref = self._access.refs.run(position.run.run)  # `position.run` is the run's record, which has its ID.
         return fetched.lease in sent_lease_commits and fetched.at(run_ref) == new_run_commit
 
     def _own_updates(

@@ -7,8 +7,9 @@ document, such as an `ObservedUnit`. There are two caches:
   then records a result for `db`, only the files of `db` have new blob IDs, and only those files are read again.
 * `read_document` and `read_by_unit` read individual files, such as a lease. They cache the dicts on disk by blob ID.
 
-The cached state has one `Section` for each `FileRole`, such as the desired units. A section maps each file's key, such
-as `db`, to the file's blob ID and document. `_section_key` chooses the key.
+Each type of file has a `FileRole`, a `Codec` that decodes it, and a `Section` in the cached state. A section maps each
+file's key to its blob ID and document. The key is usually the name of a unit or a PromotionPath. An observation's key
+is its type, a NUL and its unit. The key of state.yaml is its branch, and the key of environment.yaml is ''.
 """
 
 from collections.abc import Iterable, Mapping
@@ -79,9 +80,9 @@ class StateDocuments(Struct, frozen=True):
 
 
 class DocumentReader:
-    """Reads the documents of one environment. Any GitHub secret that a document contains is added to `secrets`.
+    """Reads the documents of one environment. Raises NYL-STATE-CORRUPT and NYL-STATE-VERSION, with the file and commit.
 
-    Raises NYL-STATE-CORRUPT and NYL-STATE-VERSION, with the file and commit.
+    A stored value, such as a URL, can contain a GitHub secret. The reader adds those to `secrets`, for log masking.
     """
 
     def __init__(
@@ -89,13 +90,13 @@ class DocumentReader:
     ) -> None:
         self._objects = objects
         self._secret_collector = SecretCollector(set() if secrets is None else secrets)
-        self._parsed_yaml_cache = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])
+        self._parsed_yaml_cache = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])  # name and version
         self._environment = environment
         self._paths = paths
         self._state_cache = StateCache(cache, environment)
         self._last_state: CachedState | None = None
         self._decoded_from_run_refs: dict[int, object] = {}
-        """The documents that `read_by_unit` has decoded, by `id()`. Storing them keeps their IDs from being reused."""
+        """The documents that `_with_written` need not decode again, by `id()`. The values prevent an ID's reuse."""
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
         """Read all state documents. `record` is None unless both commits have state.yaml."""
@@ -107,7 +108,7 @@ class DocumentReader:
         for section in (cached.desired, cached.observed, cached.promotions):
             for document in section.documents.values():
                 self._secret_collector.collect(document)
-        records_by_branch = cached.states.documents
+        records_by_branch = cached.states.documents  # the state.yaml of each branch
         is_on_both_branches = records_by_branch.keys() == ROLES_BY_BRANCH.keys()
         return StateDocuments(
             record=records_by_branch[_DESIRED_BRANCH] if is_on_both_branches else None,
@@ -145,7 +146,7 @@ class DocumentReader:
             self._update_state_cache(tree_ids, files, cached)
 
     def _with_written(
-        self, kind: Codec[_T], changed: Mapping[str, _T | None], files: Mapping[str, StoredFile], before: Section[_T]
+        self, wanted: Codec[_T], changed: Mapping[str, _T | None], files: Mapping[str, StoredFile], before: Section[_T]
     ) -> Section[_T]:
         """Return the section `before` with the newly written documents. In `changed`, None marks a deleted file."""
         written = {key: document for key, document in changed.items() if document is not None}
@@ -156,7 +157,7 @@ class DocumentReader:
                 as_read[key] = document  # This run copied it from a dead run's ref, so it was already read from Git.
             else:
                 # Encode and decode the document, so that it equals what another process would read from Git.
-                as_read[key] = codec.round_tripped(kind, document, files[key].origin)
+                as_read[key] = codec.round_tripped(wanted, document, files[key].origin)
         return Section({**before.blobs, **blobs}, {**before.documents, **as_read})
 
     def _recall_last_state(self) -> CachedState:
@@ -178,10 +179,10 @@ class DocumentReader:
         self._state_cache.keep(self._last_state)
         return self._last_state
 
-    def _updated_section(self, kind: Codec[_T], files: Mapping[str, StoredFile], cached: Section[_T]) -> Section[_T]:
+    def _updated_section(self, wanted: Codec[_T], files: Mapping[str, StoredFile], cached: Section[_T]) -> Section[_T]:
         changed_files = {key: file for key, file in files.items() if cached.blobs.get(key) != file.blob}
         parsed_by_blob = self._parse_blobs({file.blob: file.origin for file in changed_files.values()})
-        changed = self._check_and_decode(kind, parsed_by_blob, changed_files)
+        changed = self._check_and_decode(wanted, parsed_by_blob, changed_files)
         documents = {key: changed[key] if key in changed else cached.documents[key] for key in files}
         return Section({key: file.blob for key, file in files.items()}, documents)
 
@@ -201,7 +202,7 @@ class DocumentReader:
         )
 
     def read_document(self, wanted: Codec[_T], file: StoredFile) -> _T:
-        """Read one document of the kind `wanted`."""
+        """Read one document of the `wanted` type."""
         return self._decode(wanted, self._parse_with_cache([file]), file)
 
     def read_by_unit(self, wanted: Codec[_T], files: Mapping[str, StoredFile]) -> dict[str, _T]:
@@ -224,17 +225,17 @@ class DocumentReader:
         return {blob: codec.parse(contents[blob], origin) for blob, origin in origins.items()}
 
     def _check_and_decode(
-        self, kind: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
+        self, wanted: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
     ) -> dict[str, _T]:
         documents = {}
         for key, file in files.items():
-            name = key.rpartition(OBSERVATION_SEPARATOR)[2]  # The key of a unit's file ends with the unit's name.
+            name = key.rpartition(OBSERVATION_SEPARATOR)[2]  # an observation's unit, or else the whole key
             self._check_unit_and_environment(parsed_by_blob[file.blob], name, file.origin)
-            documents[key] = self._decode(kind, parsed_by_blob, file)
+            documents[key] = self._decode(wanted, parsed_by_blob, file)
         return documents
 
-    def _decode(self, kind: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], file: StoredFile) -> _T:
-        document = codec.decode(kind, parsed_by_blob[file.blob], file.origin)
+    def _decode(self, wanted: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], file: StoredFile) -> _T:
+        document = codec.decode(wanted, parsed_by_blob[file.blob], file.origin)
         self._secret_collector.collect(document)
         return document
 
@@ -337,9 +338,9 @@ def observations_by_unit(observations: Mapping[str, Observation]) -> dict[str, d
 def observations_by_key(transition: Transition) -> dict[str, Observation | None]:
     """Return a transition's observations, keyed like their files."""
     return {
-        f"{kind}{OBSERVATION_SEPARATOR}{unit}": observation
+        f"{observation_type}{OBSERVATION_SEPARATOR}{unit}": observation
         for unit, by_type in transition.observations.items()
-        for kind, observation in by_type.items()
+        for observation_type, observation in by_type.items()
     }
 
 
@@ -359,5 +360,5 @@ def _section_key(file: StateFile, branch: str) -> str:
     if file.role is FileRole.OBSERVATION:
         return f"{file.name}{OBSERVATION_SEPARATOR}{file.unit}"
     if file.role is FileRole.STATE:
-        return branch  # Each branch has a state.yaml.
-    return file.unit or file.name  # the name of a unit or a PromotionPath, or '' for environment.yaml
+        return branch
+    return file.unit or file.name

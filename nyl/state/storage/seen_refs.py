@@ -13,9 +13,7 @@ Suppose that a branch had the commits A-B-C, and C is remembered. If C is gone, 
     A-B-D (reset, then a new run)         list the lost runs, and accept the new history   history_forked
     A-B (reset)                           restore C with a force push                      diverged
 
-A new clone has no markers, so it trusts the tips that it fetches. The clone may still have an earlier tip, in
-`origin/BRANCH` or in the marker of another environment on the same branch. Those tips and the remembered tips are the
-*known* tips. nyl offers to restore a branch from a known tip, and fetches without history only if it knows no tip.
+A new clone has no markers, so it trusts the tips that it fetches.
 """
 
 import hashlib
@@ -40,8 +38,8 @@ _REFLOG_ENTRIES = 5
 class SeenRefs:
     """Remembers the state branches of one environment at one remote. Tips are passed as `{ref name: commit}`.
 
-    `has_state` checks whether a commit contains the environment's state. If the remembered tip has no state, nyl has
-    deleted or moved the state. The branch may then be rewritten or deleted without an error.
+    `has_state` checks whether a commit contains the environment's state. After `nyl state delete` or `nyl state move`,
+    the remembered tip has no state to lose, so the branch may be rewritten or deleted without an error.
     """
 
     def __init__(
@@ -122,7 +120,7 @@ class SeenRefs:
         if not rewritten:
             return history_errors.branches_deleted(refs, remote, fetched, dropped)
         if self._repository.is_shallow:
-            # The clone can remain shallow, because the dropped tips are not on the branches that this fetches.
+            # This fetches only the new history. The history of `old` may stay shallow, which the checks must handle.
             remote.fetch_depth(FULL_DEPTH, *refs.state)
         # If the history was copied or squashed, the purpose may have been to remove a secret. Restoring the old history
         # would publish the secret again, so the error only explains how to accept the new history.
@@ -161,7 +159,8 @@ class SeenRefs:
         runs = self._runs_in(new, f"^{old}")
         if not self._repository.is_shallow:
             return runs
-        # A shallow clone may lack the ancestors of `old`, so exclude the earlier runs by ID. Run IDs sort by time.
+        # A shallow clone may lack the ancestors of `old`, so exclude the earlier runs by their IDs, which sort by time.
+        # Keep the run of `old` itself, because `_is_copy_or_squash` looks for that run.
         run_of_old = max(self._runs_in("--max-count=1", old), default="")
         return {run for run in runs if run >= run_of_old}
 
@@ -175,7 +174,8 @@ class SeenRefs:
                 runs.add(trailers[RUN_ID])
         return runs
 
-    # Known tips
+    # Finding a tip to restore a branch from. A tip is *known* if it is remembered, is in `origin/BRANCH`, or is in the
+    # marker of another environment on the same branch.
 
     def tracked_descendant(self, ref: str, tip: str) -> str | None:
         """Find a descendant of `tip` in `origin/BRANCH` or its recent reflog, to undo a reset of `ref` to `tip`."""
@@ -196,7 +196,7 @@ class SeenRefs:
         return {ref: known[ref] for ref in absent if ref in known and self._has_state(known[ref])}
 
     def new_refs(self) -> tuple[str, ...]:
-        """Return the state refs that can be fetched without history, because they have no known tip or local ref."""
+        """Return the state refs without a known tip or local ref. nyl can fetch those without their history."""
         unmarked = [
             ref for ref in self._refs.state if self._remembered_tip(ref) is None and self._objects.resolve(ref) is None
         ]
@@ -206,12 +206,12 @@ class SeenRefs:
     def newest_known_tips(self) -> dict[str, str]:
         """Return the newest known tip of each state branch, without fetching."""
         tips = self.remembered_tips()
-        for candidate in (*self._tips_of_other_environments(), self._tips_of_remote_tracking_branches()):
-            if candidate != tips and self._descends_from(candidate, tips):
-                tips.update(candidate)
+        for other_tips in (*self._tips_of_other_environments(), self._tips_of_remote_tracking_branches()):
+            if other_tips != tips and self._all_descend_from(other_tips, tips):
+                tips.update(other_tips)
         return tips
 
-    def _descends_from(self, newer: Mapping[str, str], older: Mapping[str, str]) -> bool:
+    def _all_descend_from(self, newer: Mapping[str, str], older: Mapping[str, str]) -> bool:
         return all(
             ref not in older or is_ancestor(self._repository, older[ref], [commit]) for ref, commit in newer.items()
         )
