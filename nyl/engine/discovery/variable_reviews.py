@@ -1,12 +1,14 @@
-"""Report the variables that a repository's own jobs pass to Terraform, and that a generated unit would lack.
+"""Compare a unit that `nyl discover` generates with the variables that the repository's *existing jobs* set.
 
-Suppose that a workflow sets `TF_VAR_user: ${{ secrets.USER }}`. That line is a `JobVariable` with the name `user` and
-the source `secrets.USER`. Unless a variable file or the spec *assigns* the value, a unit receives it only if:
+Suppose that an existing job sets `TF_VAR_user: ${{ secrets.USER }}`. That line is a `JobVariable` with the name `user`
+and the source `secrets.USER`. Unless a variable file or the spec *assigns* the value, the unit needs two settings:
 
-* nyl's jobs *export* `TF_VAR_user`, because [github] in nyl.toml lists it. `github.passed(environment)` has those.
-* The unit *requests* it, in `spec.env.passthrough` or `spec.env.optional`.
+* [github] in nyl.toml must *export* `TF_VAR_user` to the jobs that run nyl. `github.passed` returns the exported names.
+* The unit must *request* it, in `spec.env.passthrough` or `spec.env.optional`.
 
-In this module, `set_by_jobs` has such lines, and `roots` has the unit's root module by environment.
+The `review_*` functions and `unreadable_module_warnings` yield problems for a person to review. The `unexported_*`
+functions yield the variables to add to [github]. `set_by_jobs` has the existing jobs' lines, and `roots` has the unit's
+root module by environment. `spec` includes the defaults from nyl.toml, unless a function also takes `spec_defaults`.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -38,17 +40,13 @@ _COPY_VALUES = (
 )
 
 
-_ByName = dict[str, list[JobVariable]]
-"""The occurrences of each variable."""
+_LinesByName = dict[str, list[JobVariable]]
 
 
 def review_unset_variables(
     set_by_jobs: Sequence[JobVariable], root: RootModule, spec: Mapping[str, Any]
 ) -> Iterator[AdoptionProblem]:
-    """Report the required variables that have no value, and that appear in no job.
-
-    `spec` includes the defaults from nyl.toml.
-    """
+    """Report the module's required variables that are neither assigned nor set by an existing job."""
     if root.may_run_remotely:  # the workspace in HCP Terraform usually has the values
         return
     if unset := [name for name in root.unset_variables if not _occurrences(set_by_jobs, name, root.module.variables)]:
@@ -68,7 +66,7 @@ def review_job_variables(
     spec_defaults: Mapping[str, Any],
     github: GitHubSettings,
 ) -> Iterator[AdoptionProblem]:
-    """Report the variables that the jobs set and the unit lacks. `spec_defaults` come from nyl.toml."""
+    """Report the variables that existing jobs set, and that the unit would lack or would get another value for."""
     lacking, overridden = _lacking_and_overridden(set_by_jobs, roots, {**spec_defaults, **spec}, github)
     from_github, from_steps, from_elsewhere = _split_by_origin(lacking)
     if from_github:
@@ -97,10 +95,7 @@ def review_job_variables(
 def unreadable_module_warnings(
     set_by_jobs: Sequence[JobVariable], roots: Mapping[str, RootModule], spec: Mapping[str, Any], github: GitHubSettings
 ) -> Iterator[AdoptionProblem]:
-    """Report the jobs' variables that the unit may lack, if nyl cannot read the module, such as a remote one.
-
-    `spec` includes the defaults from nyl.toml.
-    """
+    """If nyl cannot read the module, such as a remote one, report the existing jobs' variables that it may need."""
     possibly_lacking = list[JobVariable]()
     for environment, root in roots.items():
         received = requested_variables(spec, github.passed(environment))
@@ -114,24 +109,21 @@ def unreadable_module_warnings(
 def unexported_variables(
     set_by_jobs: Sequence[JobVariable], roots: Mapping[str, RootModule], github: GitHubSettings
 ) -> Iterator[JobVariable]:
-    """Yield the occurrences of the variables that a module needs and nyl's jobs do not export.
-
-    Each gets the name that the module declares, which can differ in case; see `_occurrences`.
-    """
+    """Yield the existing jobs' lines that set a module's variable, if it is neither assigned nor exported."""
     for environment, root in roots.items():
         exported = github.passed(environment)
         for name in root.module.variables:
             if f"TF_VAR_{name}" not in exported and not root.is_assigned(name):
                 occurrences = _occurrences(set_by_jobs, name, root.module.variables)
-                yield from (replace(each, name=name) for each in occurrences)
+                yield from (replace(each, name=name) for each in occurrences)  # The module's name may differ in case.
 
 
 def unexported_requests(
     variables: Sequence[JobVariable], environments: Collection[str], spec: Mapping[str, Any], github: GitHubSettings
 ) -> Iterator[JobVariable]:
-    """Yield the jobs' variables without `TF_VAR_` that a unit requests and nyl's jobs do not export.
+    """Yield the existing jobs' lines that set an environment variable which is requested but not exported.
 
-    `variables` have their full names, such as `CLOUDFLARE_API_TOKEN`. `spec` includes the defaults from nyl.toml.
+    `variables` are not Terraform inputs, so they have their full names, such as `CLOUDFLARE_API_TOKEN`.
     """
     set_from_github = {each.name for each in variables if each.source}
     requested = requested_variables(spec, set_from_github)
@@ -139,7 +131,7 @@ def unexported_requests(
     return (each for each in variables if each.name in unexported and not is_reserved_variable(each.name))
 
 
-def _split_by_origin(variables: _ByName) -> tuple[_ByName, _ByName, _ByName]:
+def _split_by_origin(variables: _LinesByName) -> tuple[_LinesByName, _LinesByName, _LinesByName]:
     """Split the variables by the origin of all their values: GitHub, a step's output, or anything else."""
     # [github] in nyl.toml can list a value only if it is one of GitHub's secrets or variables.
     from_github = {name: uses for name, uses in variables.items() if all(each.is_listable for each in uses)}
@@ -150,10 +142,10 @@ def _split_by_origin(variables: _ByName) -> tuple[_ByName, _ByName, _ByName]:
 
 def _lacking_and_overridden(
     set_by_jobs: Sequence[JobVariable], roots: Mapping[str, RootModule], spec: Mapping[str, Any], github: GitHubSettings
-) -> tuple[_ByName, _ByName]:
+) -> tuple[_LinesByName, _LinesByName]:
     """Return the variables that the unit has no value for, and those whose assigned value a job overrides."""
-    lacking: _ByName = {}
-    overridden: _ByName = {}
+    lacking: _LinesByName = {}
+    overridden: _LinesByName = {}
     for environment, root in roots.items():
         exported = github.passed(environment)
         received = requested_variables(spec, exported)
@@ -179,7 +171,7 @@ def _may_be_lacking(variable: JobVariable, root: RootModule, received: Collectio
 
 
 def _occurrences(set_by_jobs: Sequence[JobVariable], name: str, module_variables: Collection[str]) -> list[JobVariable]:
-    """Return the lines that set a variable. If there are none, `export TF_VAR_user` still shows that a job uses it."""
+    """Return the lines that assign a variable or, if none does, those that mention it, as `export TF_VAR_user` does."""
     lowered = name.lower()
     # Some jobs convert upper-case names to lower case. `TF_VAR_TAG` therefore counts as `tag`, unless the module also
     # declares `TAG`.
@@ -190,7 +182,6 @@ def _occurrences(set_by_jobs: Sequence[JobVariable], name: str, module_variables
 
 
 def _listed(variables: Mapping[str, Sequence[JobVariable]]) -> str:
-    """Return each variable on a new line."""
     return "".join(
         f"\n{name} ({_locations([each.location for each in variables[name]])})" for name in sorted(variables)
     )
@@ -209,8 +200,8 @@ def _request_fix(names: Collection[str], spec: Mapping[str, Any], spec_defaults:
     unrequested = variables.difference(requested_variables({**spec_defaults, **spec}, variables))
     if not unrequested:
         return ""
-    # A generated unit already lists the module's required variables in `spec.env.optional`, so these have a default in
-    # the module. They need `passthrough`: with `optional`, a job that lacks the value would plan with that default.
+    # A generated unit already requests the module's required variables, so each unrequested one has a default value.
+    # Advise `passthrough`, which fails if the variable is unset. With `optional`, Terraform would use that default.
     line = f"passthrough: [{', '.join(sorted(unrequested))}]"
     if "env" in spec:
         return f"add `{line}` under spec.env"

@@ -5,6 +5,10 @@ and the report shows the plan and the reason. If a policy denies the plan, `db` 
 
 Some drivers submit their plan to nyl before their first effect, and wait for the answer. For all others, nyl first
 requests a separate plan, and then allows only a change with the same digest.
+
+The run's limits are a `Permission`. The parameter `allowed` is either that or only an approved change digest. If a plan
+exceeds the limits, `check_change` returns the reason as a `Stop`. The unit's outcome is then `LimitExceeded`, a
+subclass of `AwaitingApproval` that adds the reason and the plan.
 """
 
 from collections.abc import Callable
@@ -35,18 +39,14 @@ def apply_with_submitted_plan(
     apply: Callable[[], _Outcome],
     policies: "PolicyCheck | None",
 ) -> _Outcome | AwaitingApproval:
-    """Run the driver with `apply`, and check the plan that it submits.
-
-    `allowed` is a `Permission` with the limits from options such as --no-destroy, or just an approved change digest.
-    The driver passes its plan to `context.check_plan`. Its outcome does not include that plan, so `check` keeps it in
-    `permitted_plans` or `stopped_outcomes` for the report.
-    """
+    """Run the driver with `apply`. The driver submits its plan to `context.check_plan`, which this function sets."""
     from nyl.units.execution import sanitized_plan
 
     permission = as_permission(allowed)
-    needs_check = permission.needs_plan or permission.approved_digest or policies
-    if not needs_check:
+    has_limits_or_policies = permission.needs_plan or permission.approved_digest or policies
+    if not has_limits_or_policies:
         return apply()
+    # The driver's outcome does not include its plan, so `check` saves its results in these lists for the report.
     stopped_outcomes: list[LimitExceeded] = []
     permitted_plans: list[Planned] = []
 
@@ -71,7 +71,7 @@ def apply_with_submitted_plan(
     outcome = apply()
     if stopped_outcomes and isinstance(outcome, AwaitingApproval):
         return stopped_outcomes[-1]
-    # With --no-destroy, a unit that publishes Kubernetes manifests warns about the objects that it has removed.
+    # --no-destroy sets `lists_removals`. A unit that publishes Kubernetes manifests then warns about removed objects.
     if permission.lists_removals and permitted_plans and isinstance(outcome, Succeeded):
         context.warnings.extend(removal_warnings(unit.environment, unit.name, permitted_plans[-1].resources or ()))
     # The audit record shows whether the approval covered only the plan's outline.
@@ -93,8 +93,8 @@ def apply_after_separate_plan(
     only limit is an approved digest, that comparison is enough, so `plan` is skipped.
     """
     permission = as_permission(allowed)
-    needs_plan = permission.needs_plan or policies is not None
-    if not needs_plan:
+    needs_more_than_digest = permission.needs_plan or policies is not None
+    if not needs_more_than_digest:
         context.approved_digest = permission.approved_digest
         return apply()
     planned = plan()
@@ -140,13 +140,12 @@ def _failure_or_stop(
 
 
 def _log_differing_values(planned: Planned, permission: Permission, context: UnitContext) -> None:
-    """Log the attributes whose values differ from `permission.ceiling`, the plan that a person has reviewed."""
+    """Log the attributes whose values differ from the plan that a person has reviewed (`permission.ceiling`)."""
     if attributes := differing_attributes(planned, permission.ceiling):
         context.sink(context.masker.mask(f"nyl: these values differ from the earlier plan: {enumerated(attributes)}"))
 
 
 def _stopped_outcome(stop: Stop, planned: Planned, context: UnitContext) -> LimitExceeded:
-    """Return the outcome of a plan that needs an approval. `LimitExceeded` is a subclass of `AwaitingApproval`."""
     return LimitExceeded(
         digest=planned.digest,
         reason=stop.text,

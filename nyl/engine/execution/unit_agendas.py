@@ -4,10 +4,12 @@ The scheduler asks an *agenda* which units to start. In a reconcile, the agenda 
 decides each unit's status. Suppose that `db` is ready, and that `app` depends on `db`:
 
 1. `ready` returns `db`.
-2. `begin` builds the start record of `db`, a `DesiredUnit`. The scheduler stores it in the ledger, and executes `db`.
-3. `checkpoint` turns the outcome into a receipt or a condition.
-4. `advance` finds that `app` is ready now.
-5. Once no unit is running, `renew` updates the status of the remaining units.
+2. `begin` builds the start record of `db`: a new `DesiredUnit`, which *reserves* the claims that `db` *wants*. The
+   scheduler pushes that document to the run ref, replaces the previous one in the ledger, and executes `db`.
+3. Before its first effect, the driver *confirms* the claims with the resources that it has found.
+4. `checkpoint` turns the outcome into a receipt or a condition, and adds the confirmed claims.
+5. `advance` finds that `app` is ready now. It skips the consumers that still wait for another producer.
+6. Once no unit is running, `renew` updates the status of those consumers too.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -61,9 +63,9 @@ class Executions(Struct, frozen=True):
     """In a preview, reads a new unit's claims from its Terraform state, so that existing resources can be refused."""
     is_preview: bool = False
     _replaced_documents: dict[str, DesiredUnit | None] = {}
-    """Each unit's `DesiredUnit` from before its start record replaced that document in the ledger."""
+    """Saved by `begin` for `checkpoint`: the `DesiredUnit` that each unit's start record replaces in the ledger."""
     _producer_receipts: dict[str, list[Receipt]] = {}
-    """For each unit, the receipts of the producers whose Terraform states it may read, as they were at `begin`."""
+    """Saved by `begin` for `checkpoint`: the receipts of the producers whose Terraform states each unit may read."""
 
     @property
     def ledger(self) -> Ledger:
@@ -105,18 +107,18 @@ class Executions(Struct, frozen=True):
         self._producer_receipts[name] = self._receipts_of_read_states(unit, resolution)
         start_record = self._start_record(unit, resolution, previous, observed)
         start_record, probe_failure = self._reserve_claims(start_record, previous, observed)
-        if self.is_preview and not self._is_refused(name):
+        if self.is_preview and not self._has_refused_claims(name):
             # A script may create resources and then fail. Keep its spec, so that the preview can still tear them down.
             start_record = with_teardown_copy(start_record, observed)
         decision = resolution.decision
         # `limit` restricts what the unit may change, for example to the changes that were reviewed with --plan.
         permission = with_approval(approval=decision.approval, limit=decision.limit)
-        # `drifted` makes the driver revert manual changes too. The decision `restores` after drift, or with --reapply.
-        receipt = replace(self.ledger.facts_of(name), uid=start_record.unit.uid, drifted=decision.restores)
+        # After drift or with --reapply, `decision.restores` is true, and the driver must also revert manual changes.
+        last_success = replace(self.ledger.facts_of(name), uid=start_record.unit.uid, drifted=decision.restores)
         input_changes = input_changes_of(unit, resolution, self.ledger)
 
         def run() -> Outcome:
-            outcome = probe_failure or self.execute(unit, start_record, receipt, permission)
+            outcome = probe_failure or self.execute(unit, start_record, last_success, permission)
             # A unit that failed before its first effect left nothing for a person to check, so the next run retries it.
             if isinstance(outcome, Failed) and not outcome.started:
                 return replace(outcome, retryable=True)
@@ -147,12 +149,10 @@ class Executions(Struct, frozen=True):
     def _reserve_claims(
         self, start_record: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None
     ) -> tuple[DesiredUnit, Failed | None]:
-        """Return the start record with the unit's claims. The second value is the probe's failure, if any.
+        """Return the start record with the unit's reserved claims, and the failure of `probe`, if any.
 
-        Suppose that `db` wants the Terraform state `db.tfstate`. The answer to that request stays in `claims.requests`:
-
-        * If no other unit owns the resource, the start record reserves it. `checkpoint` adds the claim to the result.
-        * If `prod/db` owns it, nothing new is reserved. `execute` finds the refusal, and fails without effects.
+        If another unit owns a wanted resource, nothing new is reserved, and no failure is returned. The refusal stays
+        in `claims.requests`, where `execute` finds it and fails without effects.
         """
         probed = self.probe(start_record, observed) if self.probe else None
         if isinstance(probed, Failed):
@@ -167,12 +167,12 @@ class Executions(Struct, frozen=True):
     def _claim_request(self, name: str) -> Request | None:
         return self.claims.requests.get(name) if self.claims else None
 
-    def _is_refused(self, name: str) -> bool:
+    def _has_refused_claims(self, name: str) -> bool:
         request = self._claim_request(name)
         return request is not None and request.error is not None
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
-        """Return an execution's result. If it failed without effects, also undo its start record in the ledger."""
+        """Build an execution's result. If it failed without effects, also undo its start record in the ledger."""
         name = ended.unit
         result = self._receipt_or_condition(ended)
         request = self._claim_request(name)
@@ -217,10 +217,10 @@ class Executions(Struct, frozen=True):
         return replace(result, observed=replace(result.observed, receipt=receipt))
 
     def advance(self, name: str) -> Unblocked:
-        """Decide again on a unit and on the consumers that waited only for it, and return those that can continue."""
-        # Deciding on a consumer may need slow work, such as a `fingerprint` program. The scheduler runs it in a thread.
-        decisions, slow_work = self.resolver.advance(name)
-        unblocked = Unblocked(deferred=slow_work)
+        """Update the status of a unit and of the consumers that waited only for it. Return those that can start."""
+        # A consumer's key may need a slow `fingerprint` program. The scheduler runs such deferred work in a thread.
+        decisions, key_computations = self.resolver.advance(name)
+        unblocked = Unblocked(deferred=key_computations)
         for unit, decision in decisions.items():
             is_selected = self.only is None or unit in self.only
             # An uncertain unit must be inspected first, or the execution could repeat effects that were applied.
@@ -233,12 +233,12 @@ class Executions(Struct, frozen=True):
         return unblocked
 
     def renew(self, names: Iterable[str]) -> None:
-        """Decide again on the units and their consumers, with this run's results."""
+        """Update the status of the units and of all their direct and indirect consumers, even blocked ones."""
         self.resolver.renew(names)
 
 
 def resolve_again(resolver: Resolver, outcome: RunOutcome, ledger: Ledger) -> None:
-    """Decide on all units with a new `ledger`, because another writer has changed nyl's state during the run.
+    """Update every unit's status from a new `ledger`, because another writer has changed nyl's state during the run.
 
     If `db` has succeeded, but now has another execution key, it is removed from `outcome.ended`, so that it runs again.
     """

@@ -1,10 +1,10 @@
-"""Give drivers the whole project at a commit, and keep what they load from it for the rest of the command.
+"""Cache two things per commit for a command: the project as drivers see it, and the dependencies inferred from files.
 
 A KubernetesPublication renders manifests in a `RenderSession`, and pushes them to the Git branch that a `Publication`
-describes. Its driver does both through a `SourceProject`, a set of callbacks. The private methods below implement them,
-and import the Kubernetes code only when they are called.
+describes. Its driver does both through a `SourceProject`, a set of callbacks that the private methods below implement.
 
-Charts may be downloaded with secrets. `secrets_from` names their environment, or is None for shared secrets.
+Downloading a Helm chart may need a secret. If each environment has its own secrets, `secrets_from` is the name of the
+environment whose secrets are used. If all environments have the same secrets, it is None.
 """
 
 from contextlib import suppress
@@ -35,7 +35,7 @@ class SourceProjects:
     def __init__(self, workspace: Workspace, author: Identity | None = None) -> None:
         self._workspace = workspace
         self._author = author
-        self._carry_files: CarryFiles | None = None  # Reads the untracked build outputs that a render needs.
+        self._build_outputs: CarryFiles | None = None  # Reads the untracked files that a render needs.
         self._sessions: dict[tuple[str, str | None], RenderSession] = {}
         self._projects: dict[tuple[str, str | None], SourceProject] = {}
         self._branch_locks: dict[tuple[str, str], Lock] = {}
@@ -50,7 +50,7 @@ class SourceProjects:
         return self._projects[key]
 
     def resource_edges(self, project: Project, commit: str) -> "ResourceEdges":
-        """Return the dependencies that a commit's files imply. All environments at that commit share one analysis."""
+        """Return the analysis that infers dependencies from a commit's files, as from `terraform_remote_state`."""
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
@@ -76,16 +76,16 @@ class SourceProjects:
             cache=self._workspace.cache,
             own_url=self._own_url(),
             committer=self._committer,
-            incarnation=self._owner_status,
-            state_of=self._state_location,
+            incarnation=self._look_up_incarnation,
+            state_of=self._state_of,
             exclusively=self._branch_lock,
             check_project=self._check_project,
             clock=self._workspace.clock,
-            checked_out=partial(self._project_at_head, secrets_from),
+            checked_out=partial(self._checked_out_project, secrets_from),
             peek_publication=self._peek_publication,
         )
 
-    def _project_at_head(self, secrets_from: str | None) -> SourceProject | None:
+    def _checked_out_project(self, secrets_from: str | None) -> SourceProject | None:
         """Return the project at HEAD, which can be newer than a promoted source commit."""
         head = self._workspace.head
         return None if head is None else self.at(head, environment=secrets_from)
@@ -98,22 +98,22 @@ class SourceProjects:
             if not self._workspace.project_at(commit).config.helm_repositories:
                 secrets_from = None  # No chart needs a secret, so all environments can share one session.
             if (commit, secrets_from) not in self._sessions:
-                if self._carry_files is None:
-                    self._carry_files = open_carry_files(self._workspace)
+                if self._build_outputs is None:
+                    self._build_outputs = open_carry_files(self._workspace)
                 options = RenderOptions(offline=self._workspace.is_local)
-                session = commit_session(self._workspace, commit, options, self._carry_files)
+                session = commit_session(self._workspace, commit, options, self._build_outputs)
                 secrets = project_secrets(self._workspace, secrets_from)
                 self._sessions[commit, secrets_from] = replace(session, secrets=secrets)
             return self._sessions[commit, secrets_from]
 
     def _open_publication(self, publication: "Publication") -> "PublishedFolder":
-        """Fetch the published manifests on every call, unlike `_peek_publication`."""
+        """Fetch the published manifests on every call. `_peek_publication` fetches them at most once per command."""
         from nyl.engine.prepare.publications import open_publication
 
         return open_publication(self._workspace, publication, offline=False)
 
     def _peek_publication(self, publication: "Publication") -> "PublishedFolder | None":
-        """Return the published manifests as the command first read them, or None with --local or a slow remote."""
+        """Return the published manifests for reuse in a render, or None with --local or if the fetch takes too long."""
         from nyl.engine.prepare.publications import peek_publication
 
         return peek_publication(self._workspace, publication)
@@ -139,8 +139,8 @@ class SourceProjects:
         identity = commit_identity(self._workspace, self._author)
         return CommitAuthor(identity, self._workspace.clock.now().epoch_seconds)
 
-    def _owner_status(self, index: "Index") -> Incarnation:
-        """Look up whether the unit that published some manifests, according to their index, still exists."""
+    def _look_up_incarnation(self, index: "Index") -> Incarnation:
+        """Look up the incarnation of the unit that published `index`. The result has whether it still exists."""
         from nyl.engine.prepare.tree_owner import find_owner
 
         return find_owner(self._workspace, index)
@@ -151,7 +151,7 @@ class SourceProjects:
 
         check_published_project(self._workspace, target, published)
 
-    def _state_location(self, environment: str) -> "OwnerPlace | None":
+    def _state_of(self, environment: str) -> "OwnerPlace | None":
         """Return the repository, ref and path of an environment's state, which published manifests record."""
         from nyl.engine.prepare.tree_owner import owner_place
 

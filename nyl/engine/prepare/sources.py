@@ -45,20 +45,19 @@ class Source(Struct, frozen=True):
     override: str | None = None
     snapshot: WorktreeSnapshot | None = None
     is_proposal: bool = False
-    """Whether the commit is only planned, and never deployed, such as a pull request or the tip of its base branch."""
+    """Whether the commit is only planned, and never deployed. That applies to a pull request and to its base branch."""
     promotion: PromotionRecord | None = None
-    """The record of the promotion that supplied the commit, if any."""
     proposal: Proposal | None = None
-    """The pull request or push that the command plans. The `Source` of its base branch has None here."""
+    """The planned pull request or push. For a base branch, this is None although `is_proposal` is true."""
 
     @property
     def revision(self) -> str:
-        """The revision that nyl's state records for the units."""
+        """The name under which nyl's state records the commit: its ID or, with --worktree, the snapshot's ref."""
         return self.snapshot.ref if self.snapshot else self.commit
 
     @property
     def tip(self) -> str:
-        """The same as `commit`, except with --worktree, where it is the commit on which the snapshot is based."""
+        """The last real commit: `commit` or, with --worktree, the commit on which the snapshot is based."""
         return (self.snapshot.base if self.snapshot else None) or self.commit
 
     @property
@@ -95,7 +94,7 @@ def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> 
         revision = environment.source.revision
         remote.watch(() if environment.allow_unprotected_source else protected_patterns(remote, environment))
         if revision is not None:
-            # Watch the revision. Also watch the default branch, so that a late CI job can detect a new `spec.source`.
+            # A CI job may run after a newer commit has changed `spec.source`. Watch the default branch to detect that.
             remote.watch([default_branch], revision=revision)
 
 
@@ -163,11 +162,13 @@ def allowed_tips(workspace: Workspace, environment: Environment) -> Iterator[str
     remote = SourceRemote(workspace)
     with suppress(NylError):
         commit = decide_source(workspace, environment, override=None).commit
+        # `decide_source` may have trusted this clone's copy of the protected refs, so check the remote's refs too.
         confirm_reachable(workspace, environment)
         yield commit
     patterns = protected_patterns(remote, environment)
     if environment.allow_unprotected_source:
         patterns += ("refs/heads/*",)
+    # `tips` fetches its commits. `matching_tips` only lists them, so `has_commit` fetches each, or else drops it.
     literal_tips = remote.tips(*(pattern for pattern in patterns if "*" not in pattern))
     yield from filter(None, map(remote.objects.resolve, literal_tips.values()))
     glob_tips = remote.matching_tips([pattern for pattern in patterns if "*" in pattern])

@@ -4,7 +4,7 @@ For example, `nyl status -e dev` calls `States(workspace).read(dev)`. That retur
 refs, and a `StateSnapshot` of their content. A state's *location* is its repository and refs.
 
 To save round trips, every fetch also gets the states of the other environments in the *batch*, if they are in the same
-repository. `set_batch` and `batch_all` choose those environments.
+repository. `set_batch` and `batch_all` choose the batch. Reading an environment outside it adds all environments.
 
 With --local, a command works offline on a *local copy* of the state. Its commits there are *unpublished work* until
 `nyl state publish` pushes them.
@@ -51,13 +51,15 @@ ReadState = tuple[StateStore, StateSnapshot]
 class States(Struct, dict=True):
     """Opens and reads the states of a workspace's environments.
 
-    Method             Opens                                         Checks for unpublished work
-    store              the remote state, or with --local the copy    without --local
-    open_unchecked     the same, only for reading                    no
-    open_remote        the remote state                              no
-    open_local_copy    the local copy                                no
+    Method                  State                          Rejects
+    store, read, read_all   remote, or the --local copy    unpublished work, unless the command has --local
+    open_unchecked          remote, or the --local copy    nothing
+    snapshot_at             remote, or the --local copy    another project's state
+    open_remote             remote                         nothing
+    open_local_copy         the local copy                 nothing
+    preview                 remote                         another project's state
 
-    A method that ends in `_at` takes a name and a location, so it also works for an environment that is not declared.
+    `store` and `open_*` read no snapshot. An `_at` method takes a location, so its environment need not be declared.
     """
 
     workspace: Workspace
@@ -122,8 +124,8 @@ class States(Struct, dict=True):
             return remote_store  # Without a remote, the state is already local and needs no copy.
         # Until the copy has a local commit, its refs point to the commits that this clone last saw on the remote.
         desired_and_observed_refs = remote_store.refs.state
-        read_last_seen = remote_store.access.seen.newest_known_tips
-        copy = LocalCopy(origin.repository, origin.description, followed=desired_and_observed_refs, seen=read_last_seen)
+        get_seen_tips = remote_store.access.seen.newest_known_tips
+        copy = LocalCopy(origin.repository, origin.description, followed=desired_and_observed_refs, seen=get_seen_tips)
         return self._open(name, location, copy, is_local=True)
 
     def _open(
@@ -150,7 +152,6 @@ class States(Struct, dict=True):
 
     def read(self, environment: Environment) -> ReadState:
         """Read a state without taking its lease. Reuse an earlier fetch, unless this command has pushed since."""
-        # If this environment is outside the batch, batch all environments, so that further reads need no fetch.
         if not self._is_batched(environment.name):
             self.batch_all()
         store = self.store(environment)

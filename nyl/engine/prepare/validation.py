@@ -50,7 +50,7 @@ _Tree = Callable[[], "SourceTree"]
 
 
 class _Rendered(Struct, frozen=True):
-    """An environment's units, the additions that drivers made to their specs, and the errors of both steps."""
+    """An environment's units and errors. An *expansion* has a driver's additions to a spec, such as references."""
 
     rendering: Rendering
     expansions: Mapping[str, Expansion]
@@ -70,15 +70,15 @@ def problems_of(
 class ProjectCheck:
     """Checks each environment as it is added, and then the dependencies between the added environments.
 
-    `folder` is the project's directory in the repository. `tree` returns the repository's files. If it is given, the
-    check also covers the two kinds of dependency that drivers find in a unit's files:
+    `folder` is the project's directory in the repository. The optional arguments decide in which files drivers look for
+    dependencies, such as Terragrunt's `dependency` blocks or `terraform_remote_state`:
 
-    * On a directory, as with Terragrunt's `dependency` blocks.
-    * On a resource, as with `terraform_remote_state`. These never cause an error, so a caller can save time with
-      `infers_resource_dependencies=False`.
+    * Without `tree`, drivers read no files.
+    * With `tree`, they read the files that it returns. They skip submodules and sources at other revisions.
+    * With `repository` too, they also recognize a source whose URL is that of the project's own repository.
+    * With `workspace` instead of `repository`, they recognize that URL, and also fetch the skipped files.
 
-    A unit's files may be in another revision or in a submodule. To fetch them, pass `workspace`. To leave them out,
-    pass `repository` instead, which only serves to recognize a source that has the project's own URL.
+    A dependency on a resource never causes an error, so `infers_resource_dependencies=False` can skip those for speed.
     """
 
     def __init__(
@@ -101,7 +101,6 @@ class ProjectCheck:
         self._driver_of = driver_of
         self._rendered: dict[str, _Rendered] = {}
         self.units: dict[str, Mapping[str, CheckedUnit]] = {}
-        """The units of each added environment."""
         self._producers: dict[str, frozenset[str]] = {}
         """The environments that each added environment depends on."""
 
@@ -134,9 +133,9 @@ class ProjectCheck:
     def _check_units(self, environment: Environment, problems: Problems) -> Mapping[str, CheckedUnit]:
         rendered = self._render(environment)
         scope = ReferenceScope(
-            others=self._known_units,
+            others=self._known_units,  # returns another environment's units
             environments=self._project.declared,
-            broken=rendered.rendering.broken,
+            broken=rendered.rendering.broken,  # the units that failed to render
             unreadable=self._project.unreadable_named,
             paths=self._project.promotion_paths,
         )
@@ -280,6 +279,7 @@ def kubernetes_errors(
 
 
 def _state_branch_errors(project: Project, repository: Repository) -> Iterator[Diagnostic]:
+    """Yield an error for each DeploymentTarget that would publish to a branch that conflicts with a state branch."""
     from nyl.engine.prepare.state_refs import StateBranches
     from nyl.kubernetes.declared.declarations import declared_target
 
