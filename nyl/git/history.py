@@ -7,10 +7,8 @@ CI often has a shallow clone. To check that the source commit D descends from th
 `search_history` fetches B and C by ID, without their files, and records their parents in nyl's `CommitGraph`. It avoids
 `git fetch --deepen` and `--unshallow`, which would deepen every ref, including nyl's state.
 
-    Function             Fetches    Ancestors that it finds in a shallow clone
-    is_ancestor          no         those that Git sees. After a search has recorded commits, it also reads the graph.
-    is_known_ancestor    no         also hidden parents such as C. It is slower, because it always reads the graph.
-    search_history       yes        all ancestors. `precedes` and `is_reachable` are wrappers around it.
+Two checks never fetch, and differ only in a shallow clone in which no search has recorded commits. There, `is_ancestor`
+finds only the commits that Git sees. The slower `is_known_ancestor` also finds C, because D's commit object names it.
 
 If Git itself must read B and C, call `fetch_between` or `fetch_nearby`, which fetch commits with their files.
 """
@@ -75,7 +73,7 @@ def search_history(
     if not repository.is_shallow:
         return False
     tips = _peel_tags(repository, tips)
-    requested_frontier: dict[str, int] | None = None
+    fully_requested_frontier: dict[str, int] | None = None  # the tips' frontier, if the last round requested all of it
     depths = chain(ROUND_DEPTHS, repeat(FULL_DEPTH))
     while True:
         # 1. Search the history that is known so far.
@@ -91,17 +89,18 @@ def search_history(
         tip_frontier = graph.frontier(tip_history, excluded=commit_history) | unknown_tips
         if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
             return False
-        if tip_frontier == requested_frontier:  # The last round requested this frontier, and no parent arrived.
+        if tip_frontier == fully_requested_frontier:  # The search is stuck: none of the requested parents arrived.
             return None
         commit_frontier = graph.frontier(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
 
         # 3. Fetch the next ancestors of both frontiers.
-        outcome = _fetch_round(remote, tip_frontier, commit_frontier, next(depths), refs)
-        remote_lacks_commit = outcome.found_only_tip_frontier and commit not in graph
+        fetched = _fetch_round(remote, tip_frontier, commit_frontier, next(depths), refs)
+        # If the other frontier was just `commit`, and only the tips' frontier was found, the remote lacks `commit`.
+        remote_lacks_commit = fetched.found_only_tip_frontier and commit not in graph
         if remote_lacks_commit:  # The remote has all ancestors of the tips, so `commit` cannot be one of them.
             return False
-        # If the round skipped some of the tips' frontier, an unchanged frontier does not mean that the search is stuck.
-        requested_frontier = tip_frontier if outcome.requested >= tip_frontier.keys() else None
+        # A round may postpone some commits. Detect a stuck search only after a round that requested the whole frontier.
+        fully_requested_frontier = tip_frontier if fetched.requested >= tip_frontier.keys() else None
 
 
 class _Round(Struct, frozen=True):
@@ -111,7 +110,11 @@ class _Round(Struct, frozen=True):
 
 
 def _fetch_round(
-    remote: RefStore, tip_frontier: dict[str, int], commit_frontier: dict[str, int], depth: int, refs: Sequence[str]
+    remote: RefStore,
+    tip_frontier: dict[str, int],
+    commit_frontier: dict[str, int],
+    depth: int,
+    fallback_refs: Sequence[str],
 ) -> _Round:
     wanted = _commits_to_request(tip_frontier, commit_frontier, depth)
     first_try = last_try = remote.request_graph(wanted, deepening.request_depth(wanted, depth))
@@ -119,15 +122,15 @@ def _fetch_round(
     if first_try is not CommitFetch.FETCHED and wanted != tip_frontier.keys():
         wanted = set(tip_frontier)
         last_try = remote.request_graph(wanted, deepening.request_depth(wanted, depth))
-    if last_try is CommitFetch.REJECTED and refs:  # The remote does not accept requests by commit ID.
-        remote.fetch_depth(FULL_DEPTH, *refs)
+    if last_try is CommitFetch.REJECTED and fallback_refs:  # The remote does not accept requests by commit ID.
+        remote.fetch_depth(FULL_DEPTH, *fallback_refs)
     return _Round(wanted, found_only_tip_frontier=first_try is CommitFetch.MISSING and last_try is CommitFetch.FETCHED)
 
 
 def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:
     """Check whether `commit` is an ancestor of `other`, or return None if `other` or its history cannot be found.
 
-    A full clone first fetches `other`. A shallow clone fetches only history. Raises NYL-REMOTE-UNAVAILABLE.
+    A full clone first fetches `other`. `refs` are a fallback, as in `search_history`. Raises NYL-REMOTE-UNAVAILABLE.
     """
     if not repository.is_shallow and not deepening.fetch_commit(repository, remote, other):
         return None

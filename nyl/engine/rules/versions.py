@@ -1,13 +1,12 @@
-"""Decide whether a version is rejected, undone or older than another.
+"""Rules for promoting a version: whether it is rejected, older or reverted, and how long it has soaked.
 
-A promotion passes a version along a PromotionPath, or "path", and stores a *record* in the receiving environment.
-Suppose that commit B goes from dev through staging to prod, and staging then rolls back from B:
+A promotion passes a version along a PromotionPath, or "path", and stores a numbered *record* in the receiving
+environment. A *rejection* is a reason not to promote a version further, such as a failed test or a rollback. Suppose
+that commit B goes from dev through staging to prod, and staging rolls back from B:
 
-1. `summarize_rollbacks` reads the path's records, and lists B as rejected.
+1. `summarize_rollbacks` reads staging's records, and lists B as rejected.
 2. `rejecting_rollback` finds B in that summary, until B is promoted to staging again.
-3. `is_overridden` finds the rejections that a person has accepted in a promotion, also those for a failed test.
-
-`goes_back` decides whether a version is older, and `reverts` whether it is undone. `soak_periods` finds its soak time.
+3. If a person promotes B to prod anyway, `is_overridden` finds that decision in prod's record.
 """
 
 import hashlib
@@ -48,7 +47,7 @@ class RolledBack(Struct, frozen=True):
 
 
 class UnreadableStage(Struct, frozen=True):
-    """An earlier environment in the chain of promotions whose state is unreadable, so its rejections are unknown."""
+    """An earlier environment in the chain of promotions. Its state is unreadable, so it may hide a rejection."""
 
     environment: str
     problem: str
@@ -58,7 +57,7 @@ Rejection = FailedAttestation | RolledBack | UnreadableStage
 
 
 class Version(Struct, frozen=True):
-    """What a promotion delivers: a source commit and its serialized values. None stands for any values."""
+    """The part of a version that a promotion delivers: its commit and serialized values. None means any values."""
 
     commit: str
     values: bytes | None = None
@@ -97,22 +96,21 @@ def records_of(
 def summarize_rollbacks(records: Iterable[PromotionRecord], source: str, paths: tuple[str, ...]) -> RollbackSummary:
     """Return the versions that a path's rollbacks have rejected. `records` are its promotions, newest first.
 
-    Each promotion stores this summary, so only the records after the newest valid summary are read.
-
-    `source` is the path's source environment. `paths` has the path's name and those of the removed paths, such as its
-    name before a rename. These two determine which records count, so a stored summary is valid only if both match.
+    Suppose that record 1 promotes A, record 2 promotes B, and record 3 rolls back to A. The result then lists B. Each
+    record stores such a summary, so this function starts from the newest valid one and replays only the later records.
+    `source` is the path's source environment. `paths` has the path's name and the names of all removed paths.
     """
     newest_records = []
     rejected: tuple[RejectedVersion, ...] = ()
     for record in records:
         newest_records.append(record)
         summary = record.rollback_summary
-        # Compare the sequence too, because a rollback by an older nyl version copies the restored record's summary.
+        # A summary for another `source` or other `paths` is invalid, because it may cover different records. A summary
+        # with another sequence number is invalid too: older releases of nyl copied it from the record they restored.
         if summary and (summary.sequence, summary.source, summary.paths) == (record.sequence, source, paths):
             rejected = summary.rejected
             break
-    # `rejected` is now correct as of the oldest of `newest_records`. Apply each later promotion to it.
-    for previous, record in pairwise(reversed(newest_records)):
+    for previous, record in pairwise(reversed(newest_records)):  # Replay the later records, oldest first.
         rejected = _rejected_after(record, replaced=Version.of(previous), rejected=rejected)
     return RollbackSummary(newest_records[0].sequence if newest_records else 0, source, paths, rejected)
 
@@ -122,16 +120,16 @@ def _rejected_after(
 ) -> tuple[RejectedVersion, ...]:
     """Return the rejected versions after one more promotion, whose `record` replaces the version `replaced`.
 
-    The promoted version is no longer rejected. A rollback to another commit rejects the replaced commit with any
+    The incoming version is no longer rejected. A rollback to another commit rejects the replaced commit with any
     values. A rollback to the same commit rejects only the replaced values, until those are promoted again.
     """
-    promoted = Version.of(record)
-    remaining = tuple(each for each in rejected if not _rejects(each, promoted))
-    if not record.rollback or replaced == promoted:
-        return remaining
-    values = replaced.values_digest if replaced.commit == promoted.commit else None
+    incoming = Version.of(record)
+    still_rejected = tuple(each for each in rejected if not _rejects(each, incoming))
+    if not record.rollback or replaced == incoming:
+        return still_rejected
+    rejected_values = replaced.values_digest if replaced.commit == incoming.commit else None
     reason = record.requested.get("reason", "")
-    return (RejectedVersion(replaced.commit, record.sequence, reason, values), *remaining)
+    return (RejectedVersion(replaced.commit, record.sequence, reason, rejected_values), *still_rejected)
 
 
 def rejecting_rollback(version: Version, summary: RollbackSummary) -> RejectedVersion | None:
@@ -144,12 +142,12 @@ def _rejects(rejected: RejectedVersion, version: Version) -> bool:
 
 
 def is_overridden(rejection: Rejection, record: PromotionRecord) -> bool:
-    """Return whether a person accepted this rejection in the promotion `record`. A newer one is not covered."""
+    """Return whether a person overrode exactly this rejection in the promotion `record`."""
     if isinstance(rejection, FailedAttestation):
         attestation = (rejection.scope, rejection.name)
         if not any((entry.scope, entry.name) == attestation for entry in record.ignored_attestations):
             return False
-        # An ignored attestation has no time, so only the promotion's evidence shows which failure it saw.
+        # The test may have failed again since then. Only `evidence` has the timestamp of the failure that was ignored.
         seen = record.evidence.attestations
         return any((entry.scope, entry.name) == attestation and entry.at == rejection.at for entry in seen)
     if isinstance(rejection, RolledBack):
@@ -159,11 +157,11 @@ def is_overridden(rejection: Rejection, record: PromotionRecord) -> bool:
 
 
 def goes_back(commit: str, promoted: str, contains: Contains, default_tips: Callable[[], Iterable[str]]) -> bool | None:
-    """Return whether promoting `commit` would undo work of the `promoted` one, or None if ancestry cannot decide.
+    """Return whether promoting `commit` would undo work of the previously `promoted` commit, or None if it is unclear.
 
-    If the two have diverged, it does so if `promoted` is on the default branch, whose tips are `default_tips`.
-    Otherwise, `promoted` was a hotfix or was rewritten, and the result is None. Two versions of the same commit also
-    give None. The caller can then compare the order in which they settled.
+    False   `commit` descends from `promoted`.
+    True    `commit` is older, or the two have diverged and `promoted` is on the default branch (`default_tips`).
+    None    The commits are equal, or they have diverged and `promoted` is a hotfix or was rewritten.
     """
     if commit == promoted:
         return None

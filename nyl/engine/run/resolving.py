@@ -1,11 +1,10 @@
 """Resolve an environment: compare each unit with the recorded state, and decide whether it runs or leaves.
 
-Suppose that a commit edits `db`, whose output `app` reads, and removes `cache`. `resolve_environment` finds that `db`
-is ready, `app` is blocked and `cache` is leaving. Three objects are involved:
+Suppose that a commit edits `db`, whose output `app` reads, and removes `queue`. `resolve_environment` finds that `db`
+is ready, `app` is blocked and `queue` is leaving. `prepared` is the environment as the source commit declares it.
 
-* `prepared` is the environment as the source commit declares it.
-* The returned `Resolver` has the decisions on the declared units `db` and `app`.
-* `lifecycle`, which the caller passes in, later decides on the leaving unit `cache` and runs its teardown.
+The returned `Resolver` has the decisions on the declared units `db` and `app`. The leaving unit `queue` is the job of
+`lifecycle`. The caller creates that object, this module configures it, and it later decides on the teardown.
 """
 
 from collections.abc import Mapping
@@ -57,10 +56,11 @@ def resolve_environment(
 ) -> Resolver:
     """Decide on every declared unit, and configure `lifecycle` in place for the leaving units.
 
-    `slots` are checkouts in which nyl computes *fingerprints*: the parts of execution keys that come from a command or
-    from rendering manifests. If `slots` is None, those commands are skipped, and manifests come only from the cache.
-    `preceding` has the outcomes of the command's earlier environments, whose failures block consumers in this one.
-    `own` evaluates the inputs that do not come from producers, such as files. `rotations` finds changed secrets.
+    slots       Checkouts in which to compute *fingerprints*: the parts of execution keys that come from a command or
+                from rendering manifests. With None, the commands are skipped, and manifests come only from the cache.
+    preceding   The outcomes of the command's earlier environments, whose failures block consumers in this one.
+    own         Evaluates a unit's own inputs, such as its files, as opposed to the inputs that its producers supply.
+    rotations   Finds the secrets that have changed since a unit ran.
     """
     workspace = invocation.workspace
     states = invocation.states
@@ -70,24 +70,24 @@ def resolve_environment(
     rename_history = RenameHistory(workspace, prepared.name, prepared.source)
     store = states.store(prepared.environment)
     ledger = load_ledger(store, snapshot, units, workspace.clock.now(), rename_history)
-    # `Forks` finds out whether the source commit is older than a deployed one (a rollback), or has diverged (a hotfix).
-    ancestry = Forks(workspace, prepared, store, ledger)
+    # `forks` finds out whether the source commit is older than a deployed one (a rollback), or has diverged (a hotfix).
+    forks = Forks(workspace, prepared, store, ledger)
     foreign_producers = ForeignProducers(states, workspace.worktree.declared, preceding or {}, prepared.source)
     # A rollback or hotfix may still declare a unit that nyl has since forgotten, or moved to another environment.
     # Look up such a unit in the state's history, so that it does not run as a new unit.
-    former_units = recall_former_units(prepared, ledger, store, ancestry, foreign_producers, rules.reapplied)
+    former_units = recall_former_units(prepared, ledger, store, forks, foreign_producers, rules.reapplied)
 
     # 2. Check the leaving units, and mark them for deletion in the ledger.
-    _check_and_mark_leaving(workspace, prepared, lifecycle, ledger, ancestry, rename_history)
+    _check_and_mark_leaving(workspace, prepared, lifecycle, ledger, forks, rename_history)
 
-    # 3. Decide on the declared units. The constructor of `Resolver` makes the decisions.
+    # 3. Decide on the declared units, which happens in the constructor of `Resolver`. Specs can use promoted values.
     own = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
         own.inputs.evaluate_ahead(units.values(), invocation.slot_count)  # Run the fingerprints concurrently.
     source_facts = SourceFacts(
         commit=prepared.source.commit,
-        is_older=ancestry.is_older,
-        is_diverged=ancestry.is_diverged,
+        is_older=forks.is_older,
+        is_diverged=forks.is_diverged,
         exclusions=_excluded_units(prepared),
         former_units=former_units,
         # Returns whether a run would rewrite a current unit's record in the state, although the unit does not run.
@@ -107,11 +107,12 @@ def resolve_environment(
         rotated=rotations.redeployed_keys if rotations else None,  # returns the changed secrets that make a unit run
     )
 
-    # 4. Let `lifecycle` find the declared units that still depend on `cache`, or whose files still refer to it.
+    # 4. A leaving unit must not be torn down while a declared unit uses it. Give `lifecycle` two lookups to check this:
+    # each declared unit's producers, and the declared units that refer to a leaving unit's resources or directory.
     find_producers = partial(_declared_producers, prepared, resolver, is_dry_run=lifecycle.is_dry_run)
     find_readers = partial(declared_readers, workspace, prepared)
     lifecycle.use_declarations(find_producers, find_readers)
-    # The teardown of `cache` must also wait if its Terragrunt configuration excludes it from `destroy`.
+    # A teardown must also wait if the unit's Terragrunt configuration excludes the unit from `destroy`.
     find_commits = partial(_commits_with_teardown_exclusions, workspace, prepared, ledger)
     lifecycle.obey_exclusions(workspace, prepared.environment, find_commits)
     return resolver
@@ -133,15 +134,14 @@ def _check_and_mark_leaving(
     prepared: PreparedEnvironment,
     lifecycle: LifecycleWork,
     ledger: Ledger,
-    ancestry: Forks,
+    forks: Forks,
     rename_history: RenameHistory,
 ) -> None:
-    # `check_removals` searches Git's history for a reason to keep the resources of `cache`, such as a last declaration
-    # with Retain, and updates the ledger. A run with --unit skips the search, because it deletes nothing. A preview
-    # skips it too, because a preview's branch is routinely rewritten.
+    # Search Git's history for a reason to keep a leaving unit's resources, such as a last declaration with Retain. Skip
+    # the search with --unit, which deletes nothing, and in a preview, whose branch is routinely rewritten.
     if lifecycle.deletes and not prepared.environment.is_preview:
-        lifecycle.set_removal_warnings(check_removals(prepared, ledger, workspace, ancestry))
-    # If `cache` was renamed or copied, record the new unit as its "twin", whose resources a teardown would destroy.
+        lifecycle.set_removal_warnings(check_removals(prepared, ledger, workspace, forks))
+    # If a leaving unit was renamed or copied, its teardown would destroy the new unit's resources. Record such "twins".
     record_twins(workspace, prepared, ledger, rename_history)
     lifecycle.mark_leaving(ledger)
 
@@ -168,9 +168,9 @@ def _excluded_units(prepared: PreparedEnvironment) -> dict[str, str]:
 
 
 def _declared_producers(prepared: PreparedEnvironment, resolver: Resolver, *, is_dry_run: bool) -> ProducersByUnit:
-    """Map each unit that is deployed as declared to its declared producers, which override those in the state.
+    """Map each up-to-date unit to its declared producers. For all other units, `lifecycle` uses the recorded producers.
 
-    For example, once `app` has run without its former reference to `cache`, the teardown of `cache` need not wait for
+    For example, once `app` has run without its former reference to `queue`, the teardown of `queue` need not wait for
     `app`. A dry run assumes that the pending executions succeed.
     """
     producers = {}
@@ -178,7 +178,7 @@ def _declared_producers(prepared: PreparedEnvironment, resolver: Resolver, *, is
         # If the run will not deploy the unit, leave it out, because it may still use the producers in the state.
         if resolution.is_skipped or resolution.status in _WAITS_FOR_OPERATOR:
             continue
-        has_current_receipt = resolution.decision.readable
+        has_current_receipt = resolution.decision.readable  # Consumers may read a receipt only while it is current.
         if is_dry_run or has_current_receipt:
             producers[name] = prepared.units[name].needs  # all of its producers in this environment
     return producers

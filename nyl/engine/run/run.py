@@ -1,10 +1,14 @@
 """Run one environment under its lease, for `nyl reconcile` and `nyl teardown`.
 
-Suppose that a commit changes `db` and removes `cache`. `Run.report` takes the lease, executes `db`, tears `cache` down,
-writes a transition commit, and returns the environment's *section* of the command's report.
+Suppose that a commit changes `db` and removes `cache`. `Run.report` performs the whole run in five steps:
 
-If the run is cancelled or cannot write that commit, it *ends early*. Its results then stay on its run ref, for the next
-run to import.
+1. It takes the lease. This opens a `Session`, which reads and writes nyl's state until the lease is released.
+2. `_resolve` decides that `db` must run, and that `cache` is leaving.
+3. The `Scheduler` executes `db`, tears `cache` down, and notes its progress in a `RunOutcome`.
+4. `_conclude` returns a `RunConclusion`, which describes the *transition*: the run's changes to nyl's state.
+5. `_commit` writes the transition and releases the lease. `report` returns the environment's *section* of the report.
+
+A run that is cancelled or cannot write its transition *ends early*. The next run imports its results from its run ref.
 """
 
 from abc import ABC, abstractmethod
@@ -54,7 +58,7 @@ class RunConclusion(Protocol):
 
     @property
     def unit_kinds(self) -> Mapping[str, Kind]:
-        """Each unit's kind, for recording the holds that arrive during the transition."""
+        """Each unit's kind, for recording the holds that arrive while the run writes its transition."""
 
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Return the transition to write, which is empty if the state is unchanged."""
@@ -63,7 +67,7 @@ class RunConclusion(Protocol):
         """Return the section, including the `extra` diagnostics. `landed` has the commits that were written."""
 
 
-class _Finished(Struct, frozen=True):
+class _CommitResult(Struct, frozen=True):
     """A run's conclusion, the commits that record it, and any problems in writing them or releasing the lease."""
 
     conclusion: RunConclusion
@@ -109,7 +113,7 @@ class Run(ABC):
             self._invocation.load_policies()
             return self._section(self._run_and_commit(session, executor), executor)
 
-    def _run_and_commit(self, session: Session, executor: UnitExecutor) -> _Finished:
+    def _run_and_commit(self, session: Session, executor: UnitExecutor) -> _CommitResult:
         """Resolve, execute and tear down the units, and write the results.
 
         If another writer changes the state first, its change must not be overwritten. The run then keeps its results,
@@ -128,7 +132,7 @@ class Run(ABC):
                 scheduler.run(agenda)
             return self._conclude()
 
-        # This calls `run_units` and commits its conclusion. It repeats both after a conflict, and finally gives up.
+        # Call `run_units`, then `commit`. Repeat both after a conflict, and end early after too many conflicts.
         commit = partial(self._commit, session, facts, executor)
         return decide_and_write(session, decide=run_units, write=commit, give_up=partial(self._end_early, session))
 
@@ -137,20 +141,20 @@ class Run(ABC):
         while True:
             for agenda in self._executions(executor):
                 scheduler.run(agenda)
-            # A new result for an outdated attestation can unblock further units.
+            # A passing recheck can unblock further units, so look for ready units again after any recheck.
             if not self._recheck(scheduler, executor):
                 return
 
-    def _section(self, finished: _Finished, executor: UnitExecutor) -> EnvironmentReport:
+    def _section(self, result: _CommitResult, executor: UnitExecutor) -> EnvironmentReport:
         log_warnings = self._logs.warnings if self._logs else ()
-        diagnostics = (*self._warnings, *executor.warnings, *log_warnings, *finished.diagnostics)
-        section = finished.conclusion.section(finished.landed, diagnostics)
+        diagnostics = (*self._warnings, *executor.warnings, *log_warnings, *result.diagnostics)
+        section = result.conclusion.section(result.landed, diagnostics)
         return replace(section, units=tuple(_with_tool_results(row, executor) for row in section.units))
 
     def report_if_unchanged(self, executor: UnitExecutor) -> EnvironmentReport | None:
-        """Return the section of a resolved run that has no unit to start and nothing to write, or else None.
+        """Return the section if the run has no unit to start and nothing to write, or else None.
 
-        A subclass can call this instead of `report`, to avoid taking the lease.
+        A subclass can call this instead of `report`, to avoid taking the lease. It must first resolve the units itself.
         """
         agendas = chain(self._executions(executor), self._teardowns())
         if next(agendas, None) is not None:
@@ -180,7 +184,7 @@ class Run(ABC):
         return ()
 
     def _recheck(self, scheduler: Scheduler, executor: UnitExecutor) -> bool:
-        """Check the outdated attestations that need no execution, and return whether any were checked."""
+        """Repeat the health checks of current units whose producers have run since. Return whether any check ran."""
         return False
 
     @abstractmethod
@@ -223,9 +227,8 @@ class Run(ABC):
 
     def _commit(
         self, session: Session, facts: RunFacts, executor: UnitExecutor, conclusion: RunConclusion
-    ) -> _Finished:
+    ) -> _CommitResult:
         """Write the transition and release the lease. Raises StateMoved if another writer came first."""
-        # The results of a stopped run stay on its run ref, and the next run imports them.
         if self._outcome.cancelled or self._outcome.interruption is not None:
             return self._end_early(session, conclusion, self._outcome.interruption)
         clock = self._workspace.clock
@@ -241,22 +244,22 @@ class Run(ABC):
         # The results are recorded, so a failure to release the lease is only a warning.
         problems = released.error.diagnostics if released.error else ()
         warnings = tuple(replace(problem, severity=Severity.WARNING) for problem in problems)
-        return _Finished(conclusion, landed, warnings)
+        return _CommitResult(conclusion, landed, warnings)
 
     def _write(self, session: Session, transition: Transition) -> Landed:
         if transition.empty:
             return _NO_COMMITS
         self._workspace.progress(self._name, "writing the results")
-        return session.commit(transition, self._transaction.archive)  # It also keeps any --worktree snapshot.
+        return session.commit(transition, self._transaction.archive)  # `archive` keeps the source of a --worktree run.
 
-    def _end_early(self, session: Session, conclusion: RunConclusion, cause: NylError | None) -> _Finished:
+    def _end_early(self, session: Session, conclusion: RunConclusion, cause: NylError | None) -> _CommitResult:
         """End the run early. `cause` is the error that stopped it, or None if it was cancelled."""
         self._outcome.interruption = cause
         run_ref = self._transaction.store.refs.run(self._transaction.run)
         explanation = end_early(session, self._name, run_ref, self._outcome)
         explanation = replace(explanation, continuation=self._continuation)
         self.ended_early = explanation.cause
-        return _Finished(conclusion, _NO_COMMITS, explanation.diagnostics)
+        return _CommitResult(conclusion, _NO_COMMITS, explanation.diagnostics)
 
 
 def blame_missing_approval(outcome: RunOutcome, awaiting: Sequence[str], ready: Sequence[str]) -> None:
@@ -279,15 +282,13 @@ def _preview_continuation(workspace: Workspace, name: str) -> CommandLine | None
 def _release_lease(
     session: Session, run: RunDescription, clock: Clock, consumes: Consumption, kinds: Mapping[str, Kind]
 ) -> Released:
-    """Release the lease, first recording any holds that arrived during the transition.
+    """Release the lease. `consumes` lists the dead runs' refs to delete, and `kinds` has the declared units' kinds.
 
-    `nyl hold` cannot take the lease while this run has it, so it pushes the hold to a ref of this run instead.
-
-    `consumes` lists dead runs' refs to delete even if the run wrote nothing. `kinds` are the declared units' kinds.
+    While this run has the lease, `nyl hold` pushes a hold to a ref of this run. Releasing the lease deletes that ref,
+    so a *late hold*, which the run has not recorded yet, would be lost.
     """
     release = session.release(consumes)
-    # Releasing the lease deletes this run's refs, and a new hold would be lost with them. If such a hold has arrived,
-    # `session.release` keeps the lease and returns the hold. Record it, and try again.
+    # If there are late holds, `session.release` keeps the lease and returns them. Record them, and try again.
     while not release.ended:
         described = replace(run, evaluated_at=clock.now())
         transition = _late_holds_transition(session.snapshot, release.late_holds, described, kinds)
@@ -300,10 +301,7 @@ def _release_lease(
 def _late_holds_transition(
     snapshot: StateSnapshot, holds: Mapping[str, Hold], run: RunDescription, kinds: Mapping[str, Kind]
 ) -> Transition:
-    """Return the transition that records late holds; it is empty if all the units are already held.
-
-    `kinds` supplies the declared kind of a unit that has no incarnation.
-    """
+    """Return the transition that records late holds. `kinds` is needed for a unit that is not yet in the state."""
     declared = DeclaredKinds(run.source_commit, kinds)
     changed = {}
     for unit, hold in sorted(holds.items()):

@@ -3,17 +3,18 @@
 A Release declares an input such as `replicas: {type: integer, default: 1}`. Its "effective" value is the first of:
 
 1. An override on the command line: `--input replicas=5`.
-2. The target's binding: `replicas: {value: 3}`, or a source such as `fromFile`.
+2. The target's *binding*: `replicas: {value: 3}`, or a source such as `fromFile`, `fromUnit` or `fromPublication`.
 3. The default.
 
 A target selects its Releases through ApplicationGroups ("groups"), so a Release's address is `<group>/<release>`.
 `resolve_inputs` resolves a whole target, which has no overrides. `resolve_release` resolves one Release.
 
-One source reads files from the target's branch. They are unrelated to nyl's state:
+`fromPublication` reads a *state file*, which is unrelated to nyl's state. The file is on the branch to which the target
+is published, so a value such as the last built image is still available when a later job publishes without a build:
 
     fromPublication:
-      path: images.json                         # a "state file" on the branch to which the target is published
-      carryFileFromWorktree: build/images.json  # optional: a build output that nyl publishes ("carries") as that file
+      path: images.json                         # the state file
+      carryFileFromWorktree: build/images.json  # optional: a build output that nyl publishes ("carries") to `path`
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -33,10 +34,7 @@ from nyl.kubernetes.model.tree import CarriedFile
 
 
 class EffectiveInput(Struct, frozen=True):
-    """An input's value and source. The value is None for an unresolved `fromUnit` binding.
-
-    `detail` is the source file and pointer, or the missing file that caused the default to be used.
-    """
+    """An input's value and source. `detail` names the source file, or the missing file that a default replaces."""
 
     value: Any
     source: InputSource
@@ -51,12 +49,12 @@ class ResolvedInputs(Struct, frozen=True):
     provenance: Mapping[str, str]
     """The hex digest of each source file and value, by path or by a key such as `@input/shop/web/replicas`."""
     state_files: tuple[CarriedFile, ...] = ()
-    """The carried state files, which are written together with the manifests."""
+    """The state files that nyl carries. Publishing writes them together with the manifests."""
     warnings: tuple[Diagnostic, ...] = ()
     read_state: frozenset[str] = frozenset()
-    """The paths of the state files that are only read. Publishing leaves them to the user, and never deletes them."""
+    """The paths of the state files that nyl only reads. The user maintains them, so publishing never deletes them."""
     suspended_state: frozenset[str] = frozenset()
-    """The paths of the state files that disabled groups carry. Publishing keeps them while their bindings exist."""
+    """The paths of the state files that nyl carried for groups that are now disabled. Publishing keeps them."""
 
     def values(self, address: ReleaseAddress) -> dict[str, Any] | None:
         """Return the `inputs` template variable, or None if the Release declares no inputs."""
@@ -77,9 +75,9 @@ def resolve_inputs(
     """
     resolution = _Resolution(context, sources)
     bindings = list(resolution.parser.bindings(releases, disabled_groups))
-    bound = resolution.check_and_read(bindings)
+    binding_results = resolution.check_and_read(bindings)
     effective = {
-        address: resolution.effective(address, release, bound.get(address, {}), overrides={})
+        address: resolution.effective(address, release, binding_results.get(address, {}), overrides={})
         for address, release in releases.items()
         if release.inputs
     }
@@ -98,10 +96,10 @@ def resolve_release(
     """Like `resolve_inputs`, for one Release with validated overrides. Overridden bindings are not read."""
     resolution = _Resolution(context, sources)
     raw_bindings = context.target.release_inputs.get(str(address), {})
-    remaining = {name: raw for name, raw in raw_bindings.items() if name not in overrides}
-    bindings = list(resolution.parser.release_bindings(address, release, remaining))
-    bound = resolution.check_and_read(bindings).get(address, {})
-    return resolution.result({address: resolution.effective(address, release, bound, overrides)})
+    not_overridden = {name: raw for name, raw in raw_bindings.items() if name not in overrides}
+    bindings = list(resolution.parser.release_bindings(address, release, not_overridden))
+    binding_results = resolution.check_and_read(bindings).get(address, {})
+    return resolution.result({address: resolution.effective(address, release, binding_results, overrides)})
 
 
 @dataclass
@@ -118,20 +116,21 @@ class _Resolution:
         self.reader = SourceReader(self.context, self.sources)
 
     def check_and_read(self, bindings: Sequence[Binding]) -> dict[ReleaseAddress, dict[str, Bound]]:
-        """Return the value of each binding, by Release and input. Record errors for invalid and unreadable bindings."""
+        """Return the result of reading each binding, by Release and input. Record an error for a binding that fails."""
         for problem in check_bindings(self.context, bindings):
             self.problems.add(problem)
-        values: dict[ReleaseAddress, dict[str, Bound]] = {}
+        results: dict[ReleaseAddress, dict[str, Bound]] = {}
         for binding in bindings:
+            # Only the unit that publishes the target can supply a `fromUnit` value. Report a value that it lacks.
             if (unit_error := unit_binding_error(self.context, binding)) is not None:
                 self.parser.fail(binding.address, binding.input, [unit_error])
                 continue
             try:
-                values.setdefault(binding.address, {})[binding.input] = self.reader.read(binding)
+                results.setdefault(binding.address, {})[binding.input] = self.reader.read(binding)
             except NylError as error:
                 errors_at_binding = self.context.reported(binding.place, error)
                 self.parser.fail(binding.address, binding.input, errors_at_binding)
-        return values
+        return results
 
     def effective(
         self,
@@ -140,24 +139,24 @@ class _Resolution:
         bound: Mapping[str, Bound],
         overrides: Mapping[str, Any],
     ) -> dict[str, EffectiveInput]:
-        """Return a Release's inputs, recording errors for missing and invalid values."""
+        """Return a Release's inputs, and record errors for missing or invalid ones. `bound` has the binding results."""
         inputs: dict[str, EffectiveInput] = {}
         for name, declaration in release.inputs.items():
             if (address, name) in self.parser.failed:
                 continue  # The binding's error is already recorded.
-            given = bound.get(name)
-            is_state_file_missing = given is not None and not given.is_bound
+            binding_result = bound.get(name)
+            is_state_file_missing = binding_result is not None and not binding_result.is_bound
             if name in overrides:
                 inputs[name] = EffectiveInput(overrides[name], InputSource.OVERRIDE)
-            elif given is not None and not is_state_file_missing:
-                if given.is_known:  # An unresolved `fromUnit` binding has no value to check.
-                    self._check_value(release, declaration, given)
-                inputs[name] = EffectiveInput(given.value, given.source, given.detail)
+            elif binding_result is not None and not is_state_file_missing:
+                if binding_result.is_known:  # A `fromUnit` binding has no value if the caller only lists the bindings.
+                    self._check_value(release, declaration, binding_result)
+                inputs[name] = EffectiveInput(binding_result.value, binding_result.source, binding_result.detail)
             elif declaration.has_default:
-                detail = f"{given.detail} does not exist yet" if given is not None else ""
+                detail = f"{binding_result.detail} does not exist yet" if binding_result is not None else ""
                 inputs[name] = EffectiveInput(declaration.default, InputSource.DEFAULT, detail)
             else:
-                self.problems.add(missing_input_error(self.context, address, release, declaration, given))
+                self.problems.add(missing_input_error(self.context, address, release, declaration, binding_result))
         return inputs
 
     def result(self, effective: Mapping[ReleaseAddress, Mapping[str, EffectiveInput]]) -> ResolvedInputs:
@@ -169,7 +168,7 @@ class _Resolution:
                 provenance[input_key(address, name)] = input_digest(resolved.value)
         return ResolvedInputs(effective, provenance, self.reader.state_files, self.reader.warnings)
 
-    def _check_value(self, release: ReleaseDocument, declaration: InputDeclaration, bound: Bound) -> None:
-        problem = invalid_input_error(self.context, release, declaration, bound)
+    def _check_value(self, release: ReleaseDocument, declaration: InputDeclaration, binding_result: Bound) -> None:
+        problem = invalid_input_error(self.context, release, declaration, binding_result)
         if problem is not None:
             self.problems.add(problem)

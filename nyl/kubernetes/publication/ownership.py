@@ -4,15 +4,15 @@ Each target publishes a "tree" of manifests to Git. A tree has a "child" Applica
 Application that syncs the children. Targets that share a cluster or an Argo CD are "neighbours". Suppose that `staging`
 is about to publish the Deployment `shop/web`. `checked_update` looks at its neighbour `prod`:
 
-| `prod` has published it (`files`) | `prod` declares it in the source (`declared`) | Result |
-| --- | --- | --- |
-| No | Yes | A warning, because `prod` will then be unable to publish it |
-| Yes | Yes | An error, or a warning if `staging` has published it before |
-| Yes | No | The object is moving, which is a warning if Argo CD may delete it on the way |
+| `prod` has published it | `prod` still declares it | Result | `_PublishedBy` |
+| --- | --- | --- | --- |
+| No | Yes | A warning, because `prod` will then be unable to publish it | NEITHER |
+| Yes | Yes | An error, or a warning if `staging` has published it before | NEIGHBOUR, or BOTH |
+| Yes | No | The object is moving, which is a warning if Argo CD may delete it on the way | |
 
 If two Clusters have the same kubeconfig context name, nyl assumes that they are one cluster, and each message explains
 this "assumption". If both targets already publish the same object, the assumption is doubtful, because in one cluster
-they would be overwriting each other. nyl then reports new conflicts only as warnings.
+they would be overwriting each other. nyl then reports only the first conflict, and only as a warning.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -41,12 +41,10 @@ from nyl.kubernetes.publication.tree_update import TreeUpdate
 
 
 class _PublishedBy(Enum):
-    """Which of two targets has published an Application or object that both define."""
+    """Which of two targets had published an Application or object before this update, if both define it."""
 
     NEITHER = auto()
-    """This update publishes it first, which blocks the neighbour's next publication."""
     NEIGHBOUR = auto()
-    """This update would publish it a second time."""
     BOTH = auto()
     """This is only a warning, because an error would block the publications that separate the targets safely."""
 
@@ -72,20 +70,20 @@ def checked_update(
     """Predict what Argo CD will do with an update, including its effects on the target's neighbours."""
     if not neighbours:
         return CheckedUpdate(update, update_warnings(tree, published, update, declarations))
-    old = TreeFiles.published(published)
+    old = TreeFiles.published(published)  # `old` and `new` group a tree's files into Applications and objects.
     new = TreeFiles.rendered(tree)
-    # If the target now refers to another Cluster resource, or its Applications get another destination, it has not
-    # deployed anything to the new cluster yet. All of its objects then count as added.
+    # The `old` tree normally counts as deployed. But if the target now refers to another Cluster resource, or its
+    # Applications get another destination, it has deployed nothing to the new cluster yet.
     index = published.index
     has_other_cluster = index is not None and was_for_another_cluster(index, tree.cluster, declarations)
     deployed = NO_FILES if has_other_cluster or _changes_destination(old, new) else old
     conflicts = list(_Comparison(tree, deployed, new, neighbours).diagnostics())
 
-    # Repeat the update's Namespace check, now counting the neighbours' objects, except those that this target also
-    # deploys. The result therefore replaces `update.errors`, which counted only this target's objects.
+    # Deleting a Namespace deletes every object in it. `update.errors` protects only this target's objects, so replace
+    # it with errors that protect the neighbours' objects too. A neighbour's copy of this target's object is `ignored`.
     errors = shared_deletions.namespace_removal_errors(old, new, neighbours, ignored=deployed.objects)
     errors += [conflict for conflict in conflicts if conflict.severity is Severity.ERROR]
-    # `update_warnings` also needs to know which neighbours use each Namespace. The wrapper passes it that lookup.
+    # The wrapper calls `update_warnings` with one more argument: a lookup of the neighbours that use a Namespace.
     find_warnings = partial(update_warnings, tree, published, update, declarations)
     warnings = shared_deletions.check_with_namespace_users(find_warnings, neighbours, ignored=deployed.objects)
     warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
@@ -98,9 +96,9 @@ class _Comparison(Struct, frozen=True):
     tree: RenderedTree
     deployed: TreeFiles
     """The tree that the target deploys to this cluster now."""
-    new: TreeFiles
-    """`tree`, grouped into Applications and their objects."""
+    new: TreeFiles  # `tree`, grouped into Applications and their objects
     neighbours: Sequence[Neighbour]
+    """Each neighbour has `files`, which is its published tree, and `declared`, which is what its source declares."""
 
     def diagnostics(self) -> Iterator[Diagnostic]:
         for neighbour in self.neighbours:
@@ -154,8 +152,8 @@ class _Comparison(Struct, frozen=True):
         staying = {file: each for file, each in applications.items() if will_republish_application(neighbour, each)}
         staying_namespaces = {
             key
-            for key, found in neighbour.files.objects.items()
-            if found.application.file in staying and key.is_namespace
+            for key, published_object in neighbour.files.objects.items()
+            if published_object.application.file in staying and key.is_namespace
         }
         yield from neighbour_moves.warn_about_moves(neighbour.files, new_owners, staying, staying_namespaces)
 
@@ -169,7 +167,7 @@ class _Comparison(Struct, frozen=True):
             elif theirs is None and is_added and str(application) in neighbour.declared.application_names:
                 yield self._application_conflict(application, neighbour, _PublishedBy.NEITHER)
 
-    def _application_conflict(self, app: TreeApplication, other: Neighbour, conflict: _PublishedBy) -> Diagnostic:
+    def _application_conflict(self, app: TreeApplication, neighbour: Neighbour, conflict: _PublishedBy) -> Diagnostic:
         name = self.tree.target.name
         location = Location.parse(self.tree.files[app.file].origin)
         by_both = conflict is _PublishedBy.BOTH
@@ -177,7 +175,7 @@ class _Comparison(Struct, frozen=True):
         return Diagnostic(
             Code.APPLICATION_TAKEN,
             f"{location}: DeploymentTarget {name} defines Application {app}, which DeploymentTarget "
-            f"{other.name} ({other.declared.target.target.location}) also defines for the same Argo CD. "
+            f"{neighbour.name} ({neighbour.declared.target.target.location}) also defines for the same Argo CD. "
             "With both catalogs, Argo CD alternates between the trees and deletes the objects of each.",
             fix,
             conflict.severity,
@@ -240,7 +238,7 @@ def _first_as_warning(conflicts: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
 
 
 def _is_exclusive(key: ObjectKey, facts: FileFacts) -> bool:
-    """Check whether only one target may deploy an object. Namespaces and hooks with `generateName` can be shared."""
+    """Check whether only one target may deploy a file's object. Namespaces and `generateName` objects can be shared."""
     return not key.is_namespace and facts.identity is not None and not facts.identity.is_generated
 
 

@@ -31,15 +31,14 @@ class TreeUpdate(Struct, frozen=True):
     """The destination, as described in messages."""
     target: str
     changes: TreeChanges
-    index: Index
-    """The index after the update."""
+    index: Index  # the index after the update
     writes_index: bool
     unreadable: tuple[NylError, ...] = ()
-    """Errors about the source: a missing directory, or an unreadable declaration that may have caused a removal."""
+    """Errors for an incomplete source: a missing directory, or an unreadable declaration that may explain a removal."""
     kept: tuple[str, ...] = ()
-    """The files that this update turns from owned into kept."""
+    """The newly kept files. `index.kept` also has the files that earlier updates kept."""
     errors: tuple[NylError, ...] = ()
-    """Errors for changes that would delete or take over objects that this target or another one still deploys."""
+    """Errors for deleting or taking over deployed objects. The checks against other targets replace only this field."""
 
     @property
     def is_empty(self) -> bool:
@@ -68,20 +67,20 @@ def tree_update(
 ) -> TreeUpdate:
     """Plan the update that writes the rendered `tree`. Raises NYL-TREE-FOREIGN if another target owns the destination.
 
-    `found` is the destination's index, if it has one. `present` lists the destination's files, and `read` returns
-    their contents. `owner` is the unit that publishes the tree, or None for a command such as `nyl publish-tree`.
+    `found` is the destination's existing index, if any. `present` lists its existing files, and `read` returns their
+    contents. `owner` is the unit that publishes the tree, or None for a command such as `nyl publish-tree`.
     """
     target = tree.target
     if found is not None and found.target != target.name:
         raise foreign_tree(place, found.target, target)
-    owned = found.files if found else {}
-    new = TreeFiles.rendered(tree)
-    old = TreeFiles(owned.keys(), read, found.publication.prefix if found else "")
+    previously_owned = found.files if found else {}
+    new_tree = TreeFiles.rendered(tree)
+    old_tree = TreeFiles(previously_owned.keys(), read, found.publication.prefix if found else "")
 
     # Decide which files are written, removed or kept.
-    newly_kept = {path: owned[path] for path in outliving_files(old, new)}  # for delete hooks
-    still_kept, owned_again = _split_kept_files(found, present, new)
-    changes = tree_changes(_desired_files(tree, set(newly_kept)), {**owned, **owned_again}, present)
+    newly_kept = {path: previously_owned[path] for path in outliving_files(old_tree, new_tree)}  # for delete hooks
+    still_kept, owned_again = _split_kept_files(found, present, new_tree)
+    changes = tree_changes(_desired_files(tree, set(newly_kept)), {**previously_owned, **owned_again}, present)
 
     # Build the index. If the tree is unchanged, reuse the existing index, even if the source commit is new.
     index = replace(_new_index(tree, changes, owner), kept=still_kept | newly_kept)
@@ -89,8 +88,8 @@ def tree_update(
     if found is not None:
         index = replace(
             index,
-            last_applications=_last_applications(found, old, new),
-            unconfirmed=_unconfirmed_deletions(found, old, new),
+            last_applications=_last_applications(found, old_tree, new_tree),
+            unconfirmed=_unconfirmed_deletions(found, old_tree, new_tree),
         )
         if same_tree(found, index):
             index = found
@@ -100,9 +99,9 @@ def tree_update(
     unreadable_errors = tree.missing_sources
     if found is not None and not unreadable_errors:
         unreadable_errors = tuple(unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
-    errors = tuple(namespace_errors(old, new))  # for deleting a Namespace that is still in use
-    kept = tuple(sorted(newly_kept))
-    return TreeUpdate(place, target.name, changes, index, writes_index, unreadable_errors, kept, errors)
+    in_use_errors = tuple(namespace_errors(old_tree, new_tree))  # for deleting a Namespace that is still in use
+    kept_now = tuple(sorted(newly_kept))
+    return TreeUpdate(place, target.name, changes, index, writes_index, unreadable_errors, kept_now, in_use_errors)
 
 
 def _split_kept_files(
@@ -124,14 +123,18 @@ def _split_kept_files(
 def _desired_files(tree: RenderedTree, newly_kept: set[str]) -> DesiredFiles:
     """Return the rendered files, and the files that the update must not remove although they are not rendered.
 
-    A *state file*, such as `images.json`, supplies inputs to Releases. Either nyl or the user publishes it.
+    A *state file*, such as `images.json`, supplies input values to Releases, and is unrelated to nyl's state:
+
+    Who publishes the state file       Listed in           The update
+    nyl, from a build's output         `files`             writes and owns it, even if the user published it before
+    nyl, for a now disabled Release    `suspended_state`   preserves and still owns it
+    the user                           `read_state`        preserves it, but does not own it
     """
     digests = {path: facts.sha256 for path, facts in tree.files.items()}
-    # A file without a Kubernetes object, such as a state file, may replace a file that nyl does not own.
-    may_overwrite_unowned = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
-    preserve_and_disown = tree.read_state | newly_kept  # `read_state` has the state files that the user publishes.
-    preserve_and_own = tree.suspended_state  # the state files that nyl published for Releases that are now disabled
-    return DesiredFiles(digests, may_overwrite_unowned, preserve_and_disown, preserve_and_own)
+    state_files_and_gitkeeps = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
+    preserve_and_disown = tree.read_state | newly_kept
+    preserve_and_own = tree.suspended_state
+    return DesiredFiles(digests, state_files_and_gitkeeps, preserve_and_disown, preserve_and_own)
 
 
 def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | None) -> Index:
@@ -157,7 +160,7 @@ def _last_applications(old_index: Index, old: TreeFiles, new: TreeFiles) -> tupl
 
     Argo CD may still be deleting those Applications, so a later teardown waits for them.
     """
-    # A tree has at most one catalog, so a second file must be a child. Counting files avoids parsing them.
+    # A tree has at most one catalog, so two files prove that there is a child. Only a single file needs to be parsed.
     has_children = len(new.application_files) > 1 or bool(new.children)
     if has_children:
         return ()

@@ -4,9 +4,10 @@
     _nyl/namespaces/  generated Namespaces that belong to no Release
     _nyl/catalog/     the catalog: Argo CD's Applications and AppProjects, and a parent Application that syncs them
 
-A tree can also have *state files*, such as `images.json`, which supply inputs to Releases and are unrelated to nyl's
-state. `TreeAssembly.tree` generates the files that no Release renders, and checks all files for conflicts. The checks
-read only each file's `FileFacts`: its hashes, the identity of its Kubernetes object, and the object's source line.
+`TreeAssembly.tree` generates the files that no Release renders, and checks all files for conflicts. The checks read
+only each file's `FileFacts`: its hashes, the identity of its Kubernetes object, and the object's source line.
+
+A tree can also have *state files*. These are input files for Releases, such as an `images.json` with the latest images.
 """
 
 import hashlib
@@ -44,7 +45,7 @@ class TreeAssembly(Struct, frozen=True):
     """The parts of a tree: the declarations, the values of the Releases' inputs, and the rendered Releases."""
 
     plan: TargetReleases
-    """The declared target, ApplicationGroups and Releases. Its `session` has the source commit and the caches."""
+    """The declarations of the target, its ApplicationGroups and its Releases. This is unrelated to `nyl plan`."""
     inputs: ResolvedInputs
     releases: Mapping[ReleaseAddress, RenderedRelease]
 
@@ -62,17 +63,17 @@ class TreeAssembly(Struct, frozen=True):
         source_digests = self._source_digests(problems)
         problems.raise_any()
         all_digests = {**source_digests, **self.inputs.provenance}  # of the source files, and of the Releases' inputs
-        target = self.plan.target
-        session = self.plan.session
+        declared = self.plan.target
+        session = self.plan.session  # has the source commit, the project's settings and the caches
         return RenderedTree(
-            target=target.target,
-            cluster=target.cluster,
+            target=declared.target,
+            cluster=declared.cluster,
             files=dict(sorted(files)),
             contents=CompiledContents({path: file.content for path, file in extra_files.items()}, contents),
-            inputs=dict(sorted(all_digests.items())),  # everything that the tree was rendered from
+            inputs=dict(sorted(all_digests.items())),
             commit=session.commit,
             releases=len(self.releases),
-            read_state=self.inputs.read_state,  # the state files that the user publishes
+            read_state=self.inputs.read_state,  # the state files that nyl only reads
             suspended_state=self.inputs.suspended_state,  # the state files of disabled ApplicationGroups
             warnings=(
                 *self._rendering_warnings(),
@@ -109,7 +110,10 @@ class TreeAssembly(Struct, frozen=True):
                 yield folder
 
     def _assumed_namespaces_by_path(self) -> Iterator[tuple[str, str]]:
-        """Yield the path of each object that may be namespaced (its CRD is unknown), with its Release's namespace."""
+        """Yield the path of each object whose CRD is unknown, with its Release's namespace, to find duplicates.
+
+        Such an object may be namespaced. If two Releases deploy to `shop`, and each has a Widget `a`, the two collide.
+        """
         for address, release in self.releases.items():
             unknown = tree_warnings.kinds_of_unknown_scope([release])
             if not unknown:
@@ -121,8 +125,8 @@ class TreeAssembly(Struct, frozen=True):
 
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
-        # An error about the namespace `shop-dev` of the target `dev` may suggest `shop-{{ target.metadata.name }}`.
-        # Enable that suggestion only if the project has previews, because each preview needs a separate namespace.
+        # Each preview copies a template target and needs its own namespaces. So if the project has previews, an error
+        # about `shop-dev` may suggest replacing the target's name, as in `shop-{{ target.metadata.name }}`.
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
         name_to_replace = self.plan.target.name if has_previews else None
         try:
@@ -155,14 +159,14 @@ class TreeAssembly(Struct, frozen=True):
         remote_files: dict[str, str] = {}  # by `@git/<url>@<commit>/<path>`
         local_links: dict[str, str] = {}  # by `@link/<path>`. Remote symlinks need no digest, as a commit pins them.
         for address, release in self.releases.items():
-            remote = self.plan.remote.source(self.plan.releases[address].group)
-            if remote is not None:
-                remote_files.update({remote.key(path): digest for path, digest in release.sources.items()})
+            remote_repository = self.plan.remote.source(self.plan.releases[address].group)
+            if remote_repository is not None:
+                remote_files.update({remote_repository.key(path): digest for path, digest in release.sources.items()})
                 continue
             local_files.update(release.sources)
-            for path, target in release.links.items():
-                if target:  # An empty target means that the path does not exist.
-                    local_links[f"{LINK}{path}"] = hashlib.sha256(os.fsencode(target)).hexdigest()
+            for path, link_target in release.links.items():
+                if link_target:  # This is empty if the path does not exist.
+                    local_links[f"{LINK}{path}"] = hashlib.sha256(os.fsencode(link_target)).hexdigest()
         check_sources(local_files, problems)
         return {**local_files, **remote_files, **local_links}
 

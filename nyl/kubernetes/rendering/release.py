@@ -1,13 +1,13 @@
 """Render Releases to files, one per Kubernetes object. `render_releases` takes each Release through three steps:
 
 1. `read_bundle` renders the templates in the Release's own *entry file* and its includes, which form its *bundle*.
-2. `_expand_bundle` replaces documents such as a HelmChart with the objects that they generate.
+2. `Expander.expand` replaces documents such as a HelmChart with the objects that they generate. It runs in parallel.
 3. `_render_files` sets default namespaces, and serializes the objects.
 
-Only step 2 runs in parallel. If the Release is unchanged since it was published, `_published_copy` replaces steps 2
-and 3. Either way, the result is a `FreshRelease`: the files, and the *dependencies* that were read to produce them.
+The result is a `FreshRelease`. It has the files' contents, and a `RenderedRelease` that lists the files and their
+*dependencies*, such as charts. If no dependency has changed since the Release was published, the contents are copied.
 
-A kind's *scope* is namespaced or cluster-wide. For a custom kind, a CRD in any of the Releases may declare it.
+A kind's *scope* is namespaced or cluster-wide. For a custom kind, a CRD in any of the Releases may declare the scope.
 """
 
 from collections import deque
@@ -45,8 +45,8 @@ def render_releases(
 ) -> Iterator[tuple[ReleaseJob, FreshRelease]]:
     """Yield rendered Releases in any order, then raise all errors together.
 
-    While it iterates, the caller may add the scopes that each Release's CRDs declare to `scopes`.
-    With `published`, an unchanged Release is copied from the published branch instead of being expanded.
+    `published` offers the published files for copying. While iterating, the caller adds newly declared scopes to
+    `scopes`. If a Release was rendered before a CRD that it needs, the caller renders that Release again.
     """
     problems = Problems()
     max_queued = session.options.concurrency * _QUEUE_DEPTH
@@ -104,7 +104,7 @@ def _check_cancelled(cancellation: CancellationToken) -> None:
 def _expand_bundle(
     job: ReleaseJob, bundle: Bundle, expander: Expander, published: PublishedReleases | None = None
 ) -> ExpandedRelease | FreshRelease:
-    """Expand a bundle. If the Release is unchanged since it was `published`, return its finished files instead."""
+    """Return the `published` files if the Release is unchanged. Otherwise, expand the bundle for `_render_files`."""
     context = ExpansionContext(
         job.project, job.destination or "default", job.kube_version, job.api_versions, job.cluster
     )
@@ -115,11 +115,11 @@ def _expand_bundle(
 def _published_copy(
     job: ReleaseJob, bundle: Bundle, expander: Expander, context: ExpansionContext, published: PublishedReleases
 ) -> FreshRelease | None:
-    """Return the published files, or None if a dependency has changed. Neither Helm nor Kustomize renders anything."""
+    """Return the published files, or None if a dependency has changed."""
+    # Go through steps 2 and 3 only to list the dependencies. With `only_inputs`, Helm and Kustomize render nothing.
     dry_run = expander.expand(bundle.manifests, replace(context, only_inputs=True))
-    # `restore` reads the dependencies from a RenderedRelease, so build one that has no objects.
-    without_objects = _render_files(job, bundle, replace(dry_run, manifests=()), scopes={}).release
-    return published.restore(job, without_objects)
+    dependencies = _render_files(job, bundle, replace(dry_run, manifests=()), scopes={}).release
+    return published.restore(job, dependencies)
 
 
 def _collect_result(
@@ -132,7 +132,7 @@ def _collect_result(
     """Wait for a Release's expansion and yield its files. If it fails, add the error to `problems` instead."""
     try:
         expanded = expansion if isinstance(expansion, ExpandedRelease) else expansion.result()
-        # `_expand_bundle` returns a FreshRelease if it has copied the published files, which need no rendering.
+        # A FreshRelease is a copy of the published files, so it skips step 3.
         fresh = expanded if isinstance(expanded, FreshRelease) else _render_files(job, bundle, expanded, scopes)
     except NylError as error:
         problems.add(with_repository_url(error, job.source.origin))
@@ -155,7 +155,7 @@ def _render_files(
         files=files.files,
         sizes=tuple(map(len, files.bodies)),
         scopes=files.scopes,
-        open_kinds=placement.open_kinds,  # the scope that was assumed for each custom kind
+        open_kinds=placement.open_kinds,  # the scope used for each custom kind, to compare with later CRDs
         includes=bundle.includes,
         sources={**bundle.sources, **expansion.sources},
         folders=expansion.folders,
@@ -169,8 +169,8 @@ def _render_files(
 
 def _namespace_rules(job: ReleaseJob, bundle: Bundle) -> NamespaceRules:
     additional = bundle.spec.additional_namespaces
-    restricts_namespaces = job.is_scoped
-    return NamespaceRules(str(job.address), job.destination, additional, is_checked=restricts_namespaces)
+    is_checked = job.is_scoped  # whether objects must be in the Release's namespaces; unrelated to a kind's scope
+    return NamespaceRules(str(job.address), job.destination, additional, is_checked=is_checked)
 
 
 def _own_scopes(expansion: ExpandedRelease) -> dict[KindName, KindScope]:

@@ -42,10 +42,7 @@ from nyl.project.unreadable import Unreadable
 
 
 def discover(tree: ProjectTree, config: ProjectConfig, kinds: UnitKinds, cache: Cache) -> "Project":
-    """Discover a project's resources. On failure, raises all errors together, including those in units' specs.
-
-    Documents are cached by file content, so only new and changed files are read.
-    """
+    """Discover a project's resources, and raise all errors together. Only `Project.render` validates units' specs."""
     return _discover(ResourceFiles(tree, config, cache), config, kinds)
 
 
@@ -88,7 +85,7 @@ class Discovery:
 def _discover(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds) -> "Project":
     problems = Problems()
     project = _build_project(files, config, kinds, problems)
-    if len(problems):
+    if len(problems):  # Discovery fails anyway, so report the errors in the units' specs too.
         _add_rendering_problems(project, problems)
     problems.raise_any()
     return project
@@ -119,7 +116,7 @@ def _mistyped_policies(files: ResourceFiles) -> Iterator[NylError]:
 
     Other such resources are skipped with a warning, but without its Policy, every plan would pass.
     """
-    for document in files.unreadable(foreign=False):
+    for document in files.unreadable(foreign=False):  # Skip the documents of unknown API groups.
         # A Policy with `apiVersion: v1` is not a typo: the Kubernetes scheduler has such a kind.
         if "policy" in map(str.lower, document.kinds) and document.api_versions != ("v1",):
             message = f"{document.location}: this Policy cannot be read: {document.problem}."
@@ -182,7 +179,6 @@ def _unit_documents(records: Mapping[str, FileRecord], content_hashes: Mapping[s
 
 
 def _add_rendering_problems(project: "Project", problems: Problems) -> None:
-    """Render an invalid project anyway, so that the errors in its units' specs are reported with the others."""
     for environment in project.environments.values():
         try:
             project.render(environment)
@@ -214,7 +210,6 @@ class Project:
         """The `declared` environments, and the previews that the command works on."""
         self._templates = templates or {}
         self.groups = groups
-        """The EnvironmentGroups."""
         self.repositories = repositories
         self.units = tuple(units)
         self._declared_kubernetes = kubernetes
@@ -254,17 +249,17 @@ class Project:
         If a preview's EnvironmentTemplate has a `target`, the preview gets a copy of that DeploymentTarget. The
         EnvironmentTemplate is read from this project, so a teardown finds the copy in the commit that it runs from.
         """
-        has_previews = self.environments is not self.declared
+        has_previews = self.environments is not self.declared  # They are one object until this method adds previews.
         if not previews and not has_previews:
             return self
         project = copy(self)
         project.environments = {**self.declared, **previews}
-        targets = self.template_targets
-        originals = {}
+        target_by_template = self.template_targets
+        target_by_preview = {}
         for name, preview in previews.items():
-            if target := targets.get(preview.template or ""):
-                originals[name] = target
-        project.kubernetes = self._declared_kubernetes.with_copies(originals)
+            if target := target_by_template.get(preview.template or ""):
+                target_by_preview[name] = target
+        project.kubernetes = self._declared_kubernetes.with_copies(target_by_preview)
         return project
 
     def paths_from(self, environment: str) -> list[PromotionPath]:
@@ -318,14 +313,14 @@ class Project:
         return render_units(environment, selected, self._kinds, self._files, self._files.cache, problems, names)
 
     def spec_of(self, document: UnitDocument, environment: Environment) -> Mapping[str, Any] | None:
-        """Render a unit's spec even if it is disabled or not selected. Return None if it is empty or invalid."""
+        """Render a spec like `checked_spec`, but return None instead of raising an error."""
         try:
             return self.checked_spec(document, environment)
         except NylError:
             return None
 
     def checked_spec(self, document: UnitDocument, environment: Environment) -> Mapping[str, Any] | None:
-        """Render a spec like `spec_of`, but raise its errors."""
+        """Render a unit's spec even if the unit is disabled or not selected. Return None if empty; raise if invalid."""
         from nyl.project.templating.specs import render_specs
 
         problems = Problems()

@@ -40,8 +40,10 @@ class TextOrigin(IntEnum):
     """Who is responsible for the YAML syntax in printed text. A mixed expression has the highest origin of its parts.
 
     DATA        `x`, if its value is a string                    YAML syntax in the text is probably accidental.
-    COMPUTED    `x | join(',')`, `x | to_yaml`, `'a'`, None      YAML syntax in the text is probably intended.
+    COMPUTED    `x | join(',')`, `x | to_yaml`, None             YAML syntax in the text is probably intended.
     YAML        `x | tojson`, the call of a macro                The template has already escaped or indented the text.
+
+    `_origin` infers the origin from the expression when parsing. `Printer._print` refines it once the value is known.
     """
 
     DATA = 0
@@ -74,7 +76,7 @@ class Printer:
         environment.filters |= {_PRINT: self._print, _CAPTURE: self._capture, _CONVERT: self._convert}
 
     def start(self) -> None:
-        """Forget the suspect values of the previous template."""
+        """Forget the previous template's suspects. Keep `printed`, because cached drafts refer to its indexes."""
         self._suspects = RecentSuspects()
 
     def instrument(self, tree: nodes.Template) -> None:
@@ -106,6 +108,7 @@ class Printer:
         """Return safe text such as `web` unchanged. Use a placeholder for `build #42`, or for the DATA text `true`."""
         needs_escaping = bool(printed.text) and not _SAFE.fullmatch(printed.text)
         is_data = printed.origin is TextOrigin.DATA
+        # Text that has suspects (`parts`) needs a placeholder too, because `escaping.py` checks only placeholders.
         if needs_escaping or printed.parts or (is_data and changes_type(printed.text, self._rules)):
             return self._placeholder(printed)
         return printed.text
@@ -113,12 +116,13 @@ class Printer:
     def _print_escaped(self, printed: Printed, literals: tuple[Any, ...]) -> str:
         """Return text that the template has escaped, or a placeholder if `escaping.py` may have to warn about it."""
         text = printed.text
-        # Inside quotes, YAML alters a newline or a backslash. Only a backslash in the template's own literals counts.
+        # Check text that has suspects, or that YAML would alter inside quotes: a newline, or a backslash that the
+        # template itself writes. Also hide text that has the `PLACEHOLDER` character, which would corrupt the draft.
         template_writes_backslash = any("\\" in str(literal) for literal in literals)
         needs_check = printed.parts or template_writes_backslash or "\n" in text or PLACEHOLDER in text
         if not needs_check:
             return text
-        # The indentation stays in the draft, where it determines which scalar the placeholder belongs to.
+        # Keep leading spaces in the draft, because YAML needs a line's indentation to find the scalar that it is in.
         content = text.lstrip(" ")
         indentation = text.removesuffix(content)
         return indentation + self._placeholder(replace(printed, text=content))
@@ -130,12 +134,13 @@ class Printer:
 
     @pass_context
     def _capture(self, _: Any, value: Any, origin: int, literals: tuple[Any, ...]) -> Any:
-        """Print a value inside one of the `_CAPTURING` blocks. It cannot get a placeholder, so only note suspects."""
+        """Print a value inside one of the `_CAPTURING` blocks, where it cannot get a placeholder."""
         value = plain_data(self._environment.check_printable(value))
-        if value is None or isinstance(value, list | dict):  # `flow_text` writes JSON, such as `null` for None
+        # Keep Python's notation if it is also valid YAML, as `['a']` is. Otherwise, write JSON, as in `[null]`.
+        if value is None or isinstance(value, list | dict):
             return str(value) if prints_as_yaml(value) else flow_text(value)
         is_data = origin == TextOrigin.DATA and value not in literals
-        if isinstance(value, str) and is_data:
+        if isinstance(value, str) and is_data:  # A string stays unescaped, so it is a suspect if YAML may alter it.
             self._suspects.note_unescaped(value)
         return value
 
@@ -152,7 +157,7 @@ class Printer:
 def _string_origin(text: str, expression_origin: TextOrigin, literals: tuple[Any, ...]) -> TextOrigin:
     """Return the expression's origin, but change DATA to COMPUTED if a literal supplied the text."""
     is_literal = text in literals  # the default in `x | default('[]')`
-    is_omitted_literal = not text and bool(literals)  # `'a' if x`, if `x` is false
+    is_omitted_literal = not text and bool(literals)  # `'a' if x` prints nothing if `x` is false, which is not data.
     if expression_origin is TextOrigin.DATA and (is_literal or is_omitted_literal):
         return TextOrigin.COMPUTED
     return expression_origin
