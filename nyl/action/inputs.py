@@ -1,7 +1,7 @@
-"""Define the inputs of a step of nyl's GitHub Action. `input_parsing.py` reads and checks their values.
+"""Define the inputs of a step of nyl's GitHub Action. `action.yml` describes each input in full.
 
-Every step has a *command*, such as `command: plan`. A step can also have an *operation*, such as `hold` or `rollback`,
-which a person has chosen when starting the `nyl-operate` workflow. `action.yml` describes each input in full.
+Every step has a *command*, such as `command: plan`, which is available as `inputs.command`. In the `nyl-operate`
+workflow, a person also chooses an *operation*, such as `hold` or `rollback`, which is `inputs.operation_name`.
 """
 
 from dataclasses import dataclass, field
@@ -73,7 +73,7 @@ class ActionInputs:
 
     # Earlier releases published the fields up to `reason`, so their names and order must not change.
     operation: Command
-    """The step's command, despite this name. Use the property `command`. The operation is in `operation_name`."""
+    """The published name of `command`. It is unrelated to `operation_name`."""
     environments: tuple[str, ...] = ()
     selectors: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -89,13 +89,13 @@ class ActionInputs:
     token: str = field(default="", repr=False)
     allow_teardown_of: tuple[str, ...] = ()
     preview: bool = True
-    """Whether a plan includes provisional plans, as with `nyl plan --preview`."""
+    """Whether a plan includes provisional plans, as with `nyl plan --preview`. Unrelated to preview environments."""
     compare: bool = False
     """Whether to compare a plan with the plan in the merged pull request's comment."""
     plan_file: str = ""
     approve_plan: bool = False
     stages: tuple[str, ...] = ()
-    """The deployment order for `validate`. Each line selects the environments of one stage."""
+    """The deployment order, such as `("staging", "prod-*")`. `validate` expands it to lists of environment names."""
     fail_on_unplanned: bool = False
     path: str = ""
     """The PromotionPath for `promote`."""
@@ -112,14 +112,15 @@ class ActionInputs:
 
     # For `wait`, `plan` and `reconcile`, which deploy the chosen environments.
     run_stages: tuple[tuple[str, ...], ...] = ()
-    """The stages that this workflow run deploys, such as `[["staging"], ["prod"]]`."""
+    """The expanded stages that this workflow run deploys, such as `[["staging"], ["prod-eu", "prod-us"]]`."""
     plan_stages: tuple[tuple[str, ...], ...] | None = None
-    """The stages that one `plan` step plans in advance, before the first stage starts."""
+    """The expanded stages that a single `plan` step plans in advance, before the first stage starts."""
     require_stages_for: str = ""
     """A unit, or `*` for all. `wait` fails if the unit has changed and an earlier stage has not deployed the commit."""
     wait_for_runs: timedelta | None = None
+    """How long to wait for another run to release the environment's lease, such as `30m`."""
     wait_if_newest: timedelta | None = None
-    """Like `wait_for_runs`, a limit on waiting for the lease. This longer one applies to the branch's newest commit."""
+    """A longer limit, such as `2h`, which applies while the job's commit is the newest on its branch."""
     skip_superseded: bool = False
     """Whether to end with a notice instead of an error if a newer commit supersedes the run."""
     plan_only: bool = False
@@ -142,11 +143,11 @@ class ActionInputs:
     # For other purposes.
     cache_providers: bool = False
     preview_label: str = ""
-    """The label that a pull request needs to keep its preview."""
+    """The label that a pull request needs to keep its preview environment."""
     issue: bool = False
     """Whether `verify` reports drift in a GitHub issue."""
 
-    # These are not inputs. The step sets them before it runs its command.
+    # The step computes the remaining fields from its inputs, before it runs its command.
     is_reviewed: bool = False
     """Whether `require-review` has found that a reviewer approved the run."""
     objections: tuple[CommentObjection, ...] = ()
@@ -170,6 +171,6 @@ class ActionInputs:
 
 
 WRITING = (Command.RECONCILE, Command.TEARDOWN, Command.VERIFY, Command.ATTEST, Command.PROMOTE, Command.PREVIEW)
-"""Commands that may commit and therefore need an author."""
+"""The commands that may write a commit, and therefore need an author."""
 OPERATION_COMMANDS = (Command.OPERATE, Command.CHECK_OPERATION)
 """Commands that run or check an operation."""

@@ -41,13 +41,13 @@ _LONGEST_POLL_SECONDS = 15.0
 def wait_for_runs(
     environment: str, limit: timedelta, process: Surroundings, *, limit_if_newest: timedelta | None = None
 ) -> bool:
-    """Wait until no run holds the lease, and return False. Return True immediately for a never-initialized environment.
+    """Wait until no run holds the environment's lease. Return whether the environment was never initialized.
 
     Suppose that B reverts A. A's run records its results only when it ends. If B were planned before then, the plan
-    would be empty, and A would stay deployed. If A's run starts only after this wait, it finds B and stops.
+    would be empty, and A would stay deployed. If A's run starts only after this wait, that run finds B and stops.
 
-    Raises state errors, and NYL-LEASE-HELD after `limit`. An older commit's job can give up, because the newest commit
-    includes its changes. The newest commit's job has no such successor, so it waits longer, until `limit_if_newest`.
+    Raises state errors, and NYL-LEASE-HELD after `limit`. A job can give up then if a newer commit will deploy its
+    changes. If `limit_if_newest` is set and the branch has no newer commit, the job waits until that limit instead.
     """
     store = state_of(open_workspace(process), environment)
     clock = process.clock
@@ -59,7 +59,7 @@ def wait_for_runs(
             snapshot = store.read()
         except NylError as error:
             if error.diagnostic.code is Code.STATE_MISSING:
-                return isinstance(error, NotInitialized)  # False for a lost state. The plan reports either case.
+                return isinstance(error, NotInitialized)  # False if a state existed and was lost.
             raise
         lease = assess_lease(snapshot.lease, snapshot.runs, clock.now())
         if lease.status is not LeaseAvailability.HELD or lease.holder is None:
@@ -67,14 +67,14 @@ def wait_for_runs(
         run = one_line(f"run {lease.holder.run} ({lease.holder.operation}) by {lease.holder.runner}")
         waited = clock.now() - started
         if waited >= limit:
-            # The branch is read each time, because a newer commit can arrive during the longer wait.
-            has_newer_commit = limit_if_newest is not None and _is_known_to_have_other_tip(process)
-            may_wait_longer = limit_if_newest is not None and not has_newer_commit and waited < limit_if_newest
+            # The branch is read only for the longer wait, and on each poll, because a newer commit can arrive.
+            found_newer_commit = limit_if_newest is not None and _is_known_to_have_other_tip(process)
+            may_wait_longer = limit_if_newest is not None and not found_newer_commit and waited < limit_if_newest
             if not may_wait_longer:
                 message = (
                     f"{environment} is busy: {run} is still in progress after a wait of {format_duration(waited)}."
                 )
-                fix = _fix_after_waiting(environment, lease.holder.run, has_newer_commit=has_newer_commit)
+                fix = _fix_after_waiting(environment, lease.holder.run, has_newer_commit=found_newer_commit)
                 raise NylError(Code.LEASE_HELD, message, fix, environment=environment)
         if run != announced_run:
             write_out(f"Waiting for {run} in {environment}.\n")
@@ -103,14 +103,14 @@ def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
     context = ActionsContext.from_environ(process.environ)
     if context is None or not context.default_branch or context.ref == _BRANCH_PREFIX + context.default_branch:
         return
-    following = _environments_following_branch(inputs, context, process)
-    if not following:
+    following_branch = _environments_following_branch(inputs, context, process)
+    if not following_branch:
         return
     workspace = open_workspace(process)
     branch = context.ref.removeprefix(_BRANCH_PREFIX)
-    for tip in SourceRemote(workspace).tips(_BRANCH_PREFIX + context.default_branch).values():
+    for tip in SourceRemote(workspace).tips(_BRANCH_PREFIX + context.default_branch).values():  # at most one tip
         for declared in workspace.environments_at(tip):
-            if declared.name in following and declared.source.followed_name != branch:
+            if declared.name in following_branch and declared.source.followed_name != branch:
                 raise NylError(
                     Code.ACTION_INPUT,
                     f"Cannot deploy {declared.name} from {branch}: on {context.default_branch}, it has another source.",
@@ -149,9 +149,9 @@ def superseded_reason(
     """Return the message of NYL-SOURCE-SUPERSEDED if the step can leave its work to a newer commit's job, or None."""
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
     is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
-    # If a newer commit supersedes only some units, the command exits as waiting. That counts only for a reconcile,
-    # which has already deployed the remaining units. If it counted for a plan, the workflow would skip the reconcile,
-    # and frequent merges could prevent every deployment.
+    # If a newer commit supersedes only some units, the command exits as waiting. A reconcile may then pass, because it
+    # has deployed the other units. A plan does not count as superseded, because the workflow would skip the reconcile,
+    # and frequent merges could then prevent every deployment.
     may_be_superseded_in_part = exit is Exit.WAITING and step_command is Command.RECONCILE and not errors
     if is_superseded:
         causes = errors
@@ -181,7 +181,7 @@ def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext,
     """Return the step's environments that set `source.revision`, and have another `source` at the branch's tip."""
     workspace = open_workspace(process)
     sources = {name: each.source for name, each in workspace.worktree.declared.items() if name in inputs.environments}
-    # Skip an environment that sets `source.commit`, because `nyl reconcile` makes this check for it.
+    # If an environment sets `source.commit`, skip it, because `nyl reconcile` makes this check for that field.
     revision_sources = {name: source for name, source in sources.items() if source.revision and not source.commit}
     if not revision_sources or not context.ref.startswith(_BRANCH_PREFIX):
         return []
@@ -189,17 +189,14 @@ def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext,
         tips = SourceRemote(workspace).tips(context.ref).values()  # one tip, or none if the branch was deleted
     except NylError:
         if all(_deploys_without_remote(workspace, workspace.worktree.declared[name]) for name in revision_sources):
-            return []  # Such a job can lack credentials for the project's remote on purpose.
+            return []  # The reconcile does not need the remote, so the job may have no credentials for it.
         raise
     at_new_tip = (each for tip in tips if tip != context.sha for each in workspace.environments_at(tip))
     return [each.name for each in at_new_tip if each.name in revision_sources and each.source != sources[each.name]]
 
 
 def _deploys_without_remote(workspace: Workspace, environment: Environment) -> bool:
-    """Return whether a reconcile can run without contacting the project's remote.
-
-    That requires a commit ID that is in the clone, `allow_unprotected_source`, and a separate state repository.
-    """
+    """Return whether a reconcile can read both its source commit and its state without the project's remote."""
     revision = environment.source.revision
     is_local_commit_id = revision is not None and workspace.objects.resolve(revision) == revision
     return is_local_commit_id and environment.allow_unprotected_source and environment.state.repository is not None

@@ -5,6 +5,9 @@
 3. Run `nyl plan --environment=dev` in this process. This *nested command* writes its report to temporary files.
 4. `publish` those files as the job summary, annotations, outputs and a comment.
 
+A reconcile is *superseded* if its branch has a newer commit that makes it unsafe to start. With the input
+`skip-superseded`, step 3 is then skipped, and the newer commit's job deploys instead.
+
 `process` is a snapshot of the environment variables, working directory and clock. The nested command takes a new
 snapshot, so this module passes settings to it through `os.environ`.
 """
@@ -34,8 +37,8 @@ def run_command_step(inputs: ActionInputs, directory: Path, process: Surrounding
     try:
         is_new_environment = _wait_and_detect_missing_state(inputs, process)
     except NylError as error:
-        # `publish_failed_wait` comments that the change was not deployed. Skip that for a pull request's plan, which
-        # deploys nothing, because the comment would replace the previous plan.
+        # `publish_failed_wait` posts a comment that the change was not deployed. A pull request's plan deploys
+        # nothing, and that comment would replace its previous plan, so only raise the error.
         if inputs.command is Command.PLAN and event_pull_request(process.environ) is not None:
             raise
         return publish_failed_wait(inputs, error, process)
@@ -52,8 +55,8 @@ def run_command_step(inputs: ActionInputs, directory: Path, process: Surrounding
 
 
 def _wait_and_detect_missing_state(inputs: ActionInputs, process: Surroundings) -> bool:
-    """Wait for the environment's lease. Return True if reading the lease shows that no state was ever created."""
-    if not inputs.wait_for_runs:  # This input and `wait_if_newest` are time limits, such as `30m`.
+    """If the input `wait-for-runs` is set, wait for the lease, and return whether the state was never initialized."""
+    if not inputs.wait_for_runs:  # a time limit, such as `30m`, which `wait_if_newest` extends for the newest commit
         return False
     from nyl.action.stages.newer_commits import wait_for_runs
 
@@ -66,23 +69,22 @@ def _run_and_publish(
     if inputs.command is Command.PREVIEW:
         from nyl.cli.action.previews import run_preview
 
-        # `run_preview` completes the inputs with the subcommand of `nyl preview` to run.
         return run_preview(inputs, files, lambda completed: run_with_reports(completed, files, process), process)
     try:
-        yields_to_newer_commit = _must_yield_to_newer_commit(inputs, process)
+        is_superseded = _is_superseded(inputs, process)
     except NylError as error:
         # Publish the error as the reconcile's report, so that the merged pull request gets a comment about it.
         report = Report(ReportKind.RECONCILE, diagnostics=error.diagnostics)
         exit_code = emit(report, Form.TEXT, files.targets, environ=process.environ)
         return publish(inputs, files, exit_code, process)
-    if yields_to_newer_commit:
+    if is_superseded:
         return _publish_superseded(inputs, files, process)
-    # Only a plan can have both `wait-for-runs` and `skip-superseded`, as in the workflow that deploys merges.
-    # If this merge adds the environment, publish an empty plan instead of failing, so that the later stages can start.
-    # Otherwise, `skipped_plan` returns None, and the real plan reports the missing state.
+    # A merge that adds an environment gets an empty plan for it instead of an error, so that later stages can start.
+    # This applies to no other command, because only `plan` accepts both `wait-for-runs` and `skip-superseded`.
     if is_new_environment and inputs.skip_superseded:
         from nyl.action.plans.skipped_plans import skipped_plan
 
+        # If this is None, as when an earlier merge added the environment, the real plan reports the missing state.
         if (empty_plan := skipped_plan(inputs.environments[0], process)) is not None:
             exit_code = emit(empty_plan, Form.TEXT, files.targets, environ=process.environ)
             return publish(inputs, files, exit_code, process)
@@ -90,13 +92,13 @@ def _run_and_publish(
 
 
 def _publish_superseded(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
-    """Publish a notice that a newer commit will deploy, and let the step pass."""
-    # The command has not run, so pass ERROR. `publish` finds the newer commit itself, and then returns OK.
+    """Publish a superseded reconcile, which has not run and therefore has no report."""
+    # `publish` checks the branch again. If it confirms the newer commit, it replaces ERROR with OK and a notice.
     return publish(inputs, files, Exit.ERROR, process)
 
 
-def _must_yield_to_newer_commit(inputs: ActionInputs, process: Surroundings) -> bool:
-    """Return whether a reconcile must not start, because the job's branch has a newer commit.
+def _is_superseded(inputs: ActionInputs, process: Surroundings) -> bool:
+    """Return whether the step is a reconcile that must not start, because the job's branch has a newer commit.
 
     Raises NYL-REMOTE-UNAVAILABLE if the branch cannot be read, because the job could then deploy a reverted change.
     """
@@ -110,7 +112,7 @@ def _must_yield_to_newer_commit(inputs: ActionInputs, process: Surroundings) -> 
     except NylError as error:
         if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
             raise
-        return False  # If the newer commit is invalid, deploy this one. If this one is, the reconcile reports that.
+        return False  # Other errors, such as a typo in the newer commit, must not block this commit's reconcile.
 
 
 def run_with_reports(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
@@ -121,7 +123,7 @@ def run_with_reports(inputs: ActionInputs, files: ReportFiles, process: Surround
 
 
 def run_nyl(arguments: tuple[str, ...]) -> Exit:
-    """Run nyl in this process."""
+    """Run a nested command, such as `("plan", "--environment=dev")`, in this process."""
     from nyl.cli.main import main
 
     return Exit(main(arguments))

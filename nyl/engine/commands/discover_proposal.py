@@ -1,15 +1,15 @@
 """Generate the specs of the units that `nyl discover` proposes, and drop those that do not load.
 
-Suppose that a repository applies the Terraform root modules `envs/dev/app` in `dev` and `envs/prod/app` in `prod`.
-Each of these is a *deployment*, and `build_proposal` gives it a pair. The pair's `draft` has the name `app` and the
-file `units/app.yaml`. Its `unit` has the spec for that one deployment. The specs of one file are merged later.
+Suppose that a repository applies `envs/dev/app` in `dev` and `envs/prod/app` in `prod`. Each use of a Terraform module
+is a *deployment*. These two share the *pattern* `envs/*/app`, so both are later merged into `units/app.yaml`.
+
+1. `build_proposal` creates a pair for each deployment. The `UnitDraft` has the unit's name, kind and file, and the
+   `ProposedUnit` has the spec for that one deployment.
+2. `validate_proposal` loads the project with the new files in memory. If a file does not load, its problem becomes a
+   *failure*, and the file is dropped. Any other problem becomes a *review*, a comment in the file for a person.
 
 With `-e prod`, only the second deployment is *requested*. The file still describes both, so that a later command can
-*extend* the unit to `dev` just by enabling it there. Without -e, a deployment's environment is None if no module
-suggests one. Such a deployment can run in several environments, which are the keys of `unit.instances`.
-
-`validate_proposal` then loads the project with the new files in memory. A problem in a unit that loads becomes a
-*review*: a comment in the unit's file for a person to check. Some reviews disable the unit.
+*extend* the unit to `dev` just by enabling it there.
 """
 
 from collections import defaultdict
@@ -55,7 +55,7 @@ class DiscoverRequest(Struct, frozen=True):
     write: bool = False
     environment: str | None = None
     kind: str | None = None
-    workspace: str | None = None
+    workspace: str | None = None  # the Terraform workspace, from --workspace
 
 
 DraftWithUnit = tuple[UnitDraft, ProposedUnit]
@@ -79,21 +79,21 @@ class DiscoveryProposal(Struct, frozen=True, dict=True):
 
     @cached_property
     def units(self) -> list[DraftWithUnit]:
-        """The units with their dependencies. Those that share a state or depend on a disabled unit are disabled."""
+        """The pairs with their dependencies. A spec that shares a state or depends on a disabled unit is disabled."""
         units = link_units([unit for _, unit in self.unlinked], self.existing_states)
         return [(draft, unit) for (draft, _), unit in zip(self.unlinked, units, strict=True)]
 
     @property
     def requested_units(self) -> list[DraftWithUnit]:
-        """The units of the requested deployments."""
+        """The pairs in `units` whose deployment is requested."""
         return [(draft, unit) for draft, unit in self.units if draft.is_requested]
 
     @property
     def files(self) -> dict[str, list[DraftWithUnit]]:
-        """The pairs of each file to write. A file is written only if one of its deployments is requested."""
+        """The pairs in `units`, by the file to write. A file is omitted if none of its deployments is requested."""
         files: dict[str, list[DraftWithUnit]] = defaultdict(list)
         for draft, unit in self.units:
-            # An existing unit is not extended to an environment in which a review would disable it.
+            # Some reviews disable a unit. An existing unit is not extended to an environment with such a review.
             if draft.extends is None or unit.enabled:
                 files[draft.file].append((draft, unit))
         return {file: group for file, group in files.items() if any(draft.is_requested for draft, _ in group)}
@@ -102,7 +102,7 @@ class DiscoveryProposal(Struct, frozen=True, dict=True):
     def environments(self) -> list[str]:
         """The environments of the requested deployments in `files`, even if a review disables their units."""
         units = (unit for group in self.files.values() for draft, unit in group if draft.is_requested)
-        return sorted({environment for unit in units for environment in unit.instances})
+        return sorted({environment for unit in units for environment in unit.instances})  # a dict by environment
 
 
 def build_proposal(
@@ -122,9 +122,9 @@ def build_proposal(
 
     requested = _requested_deployments(request, modules, deployments)
     new_or_named_environments: set[str | None] = set(environment_files)
-    new_or_named_environments.add(request.environment)  # the value of -e, or None
+    new_or_named_environments.add(request.environment)  # Without -e, None matches deployments with no environment.
     extensions = extension_drafts(modules.tree, project, requested, existing, new_or_named_environments)
-    # --kind overrides a kind that was inferred with the deployment, which overrides the kind in the module's files.
+    # Prefer --kind, then the kind that was inferred with the deployment, then the kind in the module's files.
     without_unit = [
         replace(each, kind=request.kind or each.kind or kinds[each.directory])
         for each in deployments
@@ -133,15 +133,15 @@ def build_proposal(
     drafts = [*new_unit_drafts(workspace, project, deployments, without_unit, requested, assumed_kind), *extensions]
 
     names = _UnitNames(drafts, existing)
-    units: list[DraftWithUnit] = []
+    pairs: list[DraftWithUnit] = []
     failures = dict(modules.failures)
     for draft in drafts:
         proposer = Proposer(workspace.root, modules.tree, project, draft.target_environments, request.workspace)
         with recording_failure(draft.deployment.directory, failures):
-            units.append((draft, _generate_unit(proposer, modules.roles, draft, deployments, names)))
+            pairs.append((draft, _generate_unit(proposer, modules.roles, draft, deployments, names)))
 
     existing_states = _existing_states(modules.tree, project, existing, drafts)
-    return DiscoveryProposal(units, environment_files, existing_states, set(existing_kinds), assumed_kind, failures)
+    return DiscoveryProposal(pairs, environment_files, existing_states, set(existing_kinds), assumed_kind, failures)
 
 
 def validate_proposal(
@@ -152,8 +152,7 @@ def validate_proposal(
     `edits_of` returns the files that the command would write for a proposal. Raises NylError if an existing unit does
     not render, because that unit's module is then unknown and could get a second unit.
     """
-    # Load the project with the new files. If some of them are invalid, drop those and try again.
-    while True:
+    while True:  # If some of the new files are invalid, drop those and load the project again.
         try:
             project = workspace.project_of(EditedTree(workspace.worktree_files, *edits_of(proposal)))
             for environment in project.environments.values():
@@ -214,6 +213,7 @@ def _generate_unit(
     names: _UnitNames,
 ) -> ProposedUnit:
     deployment = draft.deployment
+    # A module's role is how the repository uses it, for example as a root module or through Terragrunt.
     unit = proposer.propose(deployment.directory, roles[deployment.directory], draft.name, draft.kind, deployment)
     # `atlantis.yaml` can require other modules to run first.
     after = []
@@ -225,7 +225,7 @@ def _generate_unit(
 
 
 def _review_extension(draft: UnitDraft, unit: ProposedUnit, project: Project) -> Iterator[AdoptionProblem]:
-    """Yield a review if the unit to extend has another source, backend, workspace or variables than nyl infers."""
+    """Yield a review if the unit to extend differs from the inferred spec in one of `_COMPARED_FIELDS`."""
     if draft.extends is None:
         return
     environment = draft.extends.environment
@@ -251,7 +251,7 @@ def _existing_states(
 
 
 def _without_files(proposal: DiscoveryProposal, errors: Mapping[str, str]) -> DiscoveryProposal:
-    """Turn the drafts of the invalid files into failures. `errors` has a message for each such file."""
+    """Drop the pairs of the invalid files, and record them as failures. `errors` has a message for each file."""
     dropped = [draft for draft, _ in proposal.unlinked if draft.file in errors]
     failures = {draft.deployment.directory: generation_failure(errors[draft.file]) for draft in dropped}
     kept = [(draft, unit) for draft, unit in proposal.unlinked if draft.file not in errors]

@@ -7,11 +7,11 @@
 3. The push writes a ref that only nyl may write: a state branch, or a *coordination ref* such as a lease or a run ref.
    `git push --mirror` counts too, because it deletes the state branches that have no local branch.
 
-Checks 1 and 2 read the pushed commits, so uncommitted edits do not affect them.
+A *tree* is one project's files, in a commit or on disk. Checks 1 and 2 read the pushed trees, each with its own
+nyl.toml, so uncommitted edits do not affect them.
 
-Check 3 must know each environment's refs, which a field such as `desiredRef` can change. nyl looks for such fields in
-the working tree and in the remote's last known commits (`DeclaredStates`), even if the project is invalid.
-A *tree* is one project's files, in a commit or on disk.
+An environment can rename its refs, for example with `desiredRef`. Check 3 searches for such *custom refs* in the
+working tree and in the remote's last known commits, always with the working tree's nyl.toml or the default settings.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -75,7 +75,7 @@ class PushReport(Struct, frozen=True):
     checked: tuple[CheckedProject, ...] = ()
     unchanged: int = 0
     refusals: tuple[Diagnostic, ...] = ()
-    """The errors about protected refs and clear-text secrets."""
+    """The errors of checks 2 and 3: clear-text secrets, and refs that only nyl may write."""
 
     @property
     def problems(self) -> tuple[Diagnostic, ...]:
@@ -96,7 +96,6 @@ def check_push_from(cwd: Path, environ: Mapping[str, str], clock: Clock, push: P
 
     Git sets GIT_DIR if the Git directory is outside the working tree. GIT_DIR is tried second, because another hook may
     have left an unrelated value in it. If both fail, the working directory's error is raised.
-
     Raises NYL-PUSH-INPUT and NYL-PROJECT-MISSING.
     """
     directories = [cwd]
@@ -138,7 +137,7 @@ class _PushCheck:
         found = self._find_projects()
         changed = [project for project in found if project.refs]
         checked = tuple(self._check_project(project) for project in changed)
-        # A SOPS file may be outside its project's directory, so unchanged projects count too.
+        # A SOPS file may be outside its project's directory, so search the unchanged projects too.
         clear_text = dict.fromkeys(error for project in found for error in self._clear_text_errors(project.tree))
         refusals = (*self._state_ref_errors(), *clear_text)
         return PushReport(self._push, checked, unchanged=len(found) - len(changed), refusals=refusals)
@@ -180,7 +179,7 @@ class _PushCheck:
         return CheckedProject(folder, tree.commit, tuple(found.refs), problems, hook_config)
 
     def _clear_text_errors(self, tree: CommitTree) -> Iterable[Diagnostic]:
-        """Search the new commits for unencrypted values in a project's SOPS files."""
+        """Search a project's SOPS files for clear text, from `tree.commit` back to the commits on the remote."""
         folder = tree.project_folder
         try:
             config = _config_of(tree)
@@ -192,7 +191,6 @@ class _PushCheck:
         from nyl.engine.commands.push_secrets import clear_text_errors
 
         objects = self._reader.objects
-        # The remote already has these commits, so the search for clear text excludes their history.
         remote_tips = {commit for pushed in self._push.refs if (commit := objects.resolve(pushed.old or ""))}
         return clear_text_errors(self._reader.repository, objects, project, self._files(tree), remote_tips)
 
@@ -208,18 +206,18 @@ class _PushCheck:
         """Return an error for `git push --mirror`, and one for each pushed ref that only nyl may write."""
         if self._push.allows_state:
             return ()
-        states = self._declared_state_refs
+        custom_refs = self._custom_refs
         refused = (
             mirror_push_error(self._push.refs),
-            *(state_push_error(pushed, states) for pushed in self._push.refs),
+            *(state_push_error(pushed, custom_refs) for pushed in self._push.refs),
         )
         return tuple(error.diagnostic for error in refused if error is not None)
 
     @cached_property
-    def _declared_state_refs(self) -> tuple[StateRefs, ...]:
-        """The custom state refs that environments may store on this remote. The default refs are always protected.
+    def _custom_refs(self) -> tuple[StateRefs, ...]:
+        """The custom refs that environments may store on this remote. `state_push_error` knows the default refs.
 
-        Declarations in the remote's commits count too, so a ref stays protected after a local edit removes its field.
+        Declarations in the remote's commits count too, so removing `desiredRef` locally does not allow the push.
         """
         remote_commits: list[str] = []
         for pushed in self._push.refs:
@@ -227,11 +225,11 @@ class _PushCheck:
         trees: list[CommitTree | WorktreeTree] = list(self._working_tree_projects())
         for commit in dict.fromkeys(remote_commits):
             trees += self._reader.projects(commit)
-        declaring = []
+        trees_to_search = []
         for tree in trees:
             config = self._working_tree_config(tree.project_folder) or ProjectConfig()
-            declaring.append(DeclaringTree(tree, config, self._discovery(tree.project_folder)))
-        return tuple(refs for refs in DeclaredStates().of(declaring) if may_store_state_at(refs, self._push.url))
+            trees_to_search.append(DeclaringTree(tree, config, self._discovery(tree.project_folder)))
+        return tuple(refs for refs in DeclaredStates().of(trees_to_search) if may_store_state_at(refs, self._push.url))
 
     def _working_tree_projects(self) -> Iterator[WorktreeTree]:
         """Yield the working tree's projects, or none if Git cannot report its status."""
@@ -280,9 +278,9 @@ class DeclaringTree(Struct, frozen=True):
 
 
 class DeclaredStates:
-    """Finds the state refs of the environments in projects that configure custom ones.
+    """A search for custom refs, which works even in an invalid project.
 
-    A project is parsed only if one of its files mentions a field in `_REF_FIELDS`.
+    It parses a project only if one of the project's files mentions a field in `_REF_FIELDS`.
     """
 
     def __init__(self) -> None:
@@ -291,17 +289,17 @@ class DeclaredStates:
 
     def of(self, declaring: Iterable[DeclaringTree]) -> tuple[StateRefs, ...]:
         """Return the distinct state refs of the environments in these trees."""
-        return tuple(dict.fromkeys(refs for tree in declaring for refs in self._refs_declared_in(tree)))
+        return tuple(dict.fromkeys(refs for tree in declaring for refs in self._refs_in_tree(tree)))
 
-    def _refs_declared_in(self, declaring: DeclaringTree) -> Iterator[StateRefs]:
+    def _refs_in_tree(self, searched: DeclaringTree) -> Iterator[StateRefs]:
         try:
-            if self._has_custom_refs(declaring.tree):
-                for environment in declaring.discovery.environments(declaring.tree, declaring.config):
+            if self._mentions_ref_field(searched.tree):
+                for environment in searched.discovery.environments(searched.tree, searched.config):
                     yield StateRefs(environment.name, environment.state)
         except NylError:
             return  # a file that cannot be read declares nothing
 
-    def _has_custom_refs(self, tree: ProjectTree) -> bool:
+    def _mentions_ref_field(self, tree: ProjectTree) -> bool:
         files = tree.files(_SUFFIXES)
         unseen = {path: digest for path, digest in files.items() if digest not in self._contents_without_refs}
         contents = tree.read_many(unseen) if unseen else {}

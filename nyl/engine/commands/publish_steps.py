@@ -2,12 +2,11 @@
 
 If the remote state changed during the local work, the histories have *diverged*. The local runs are then pushed as run
 refs, for the next reconcile to import. A unit with both a local and a remote result is a *conflict*. Suppose that `web`
-was rolled back locally, in a clone that is behind `main`. `remaining_steps` then advises:
+was rolled back locally with --source, in a clone that is behind `main`. `remaining_steps` then advises:
 
 1. Update the checkout (`_sync_commands`): `git pull --rebase --autostash origin main`.
-2. Revert the broken release on `main`, if step 4 would otherwise deploy it again (`revert_step`).
-3. Allow each conflict to run again, with `nyl recover --retry`.
-4. Deploy (`all_reconciles`): `nyl reconcile -e prod --source 2848f2ce93ff --no-destroy --unit web`.
+2. Allow each conflict to run again, with `nyl recover --retry`.
+3. Deploy the same version (`all_reconciles`): `nyl reconcile -e prod --source 2848f2ce93ff --no-destroy --unit web`.
 
 If the histories have not diverged, only `missing_source_warnings` and `interrupted_run_warnings` apply.
 """
@@ -57,15 +56,16 @@ class LocalRunImport(Struct, frozen=True):
 
     @property
     def revert_step(self) -> str:
-        """The advice to revert a broken release in the environment's source, or "" if that is not needed.
+        """The advice to revert a broken version in the environment's source, or "" if that is not needed.
 
-        Suppose that the user rolled v2 back with --source, and then deployed a local fix without --source. The last
-        step is then a plain reconcile, which would deploy v2 from `main` again unless v2 is reverted there.
+        Suppose that the user rolled v2 back with --source, and then deployed a local fix without --source. The advised
+        reconcile then has no --source either, and would deploy v2 from `main` again. So an earlier step reads: "merge a
+        fix or a revert of any release that you rolled back (or the next step deploys it again)".
         """
         if not stopped_using_source_option(self.runs):
             return ""
-        deliver_fix = source_step(self.source)  # such as "merge a fix or a revert"
-        return f"{deliver_fix} of any release that you rolled back (or the next step deploys it again)"
+        merge_or_promote_fix = source_step(self.source)
+        return f"{merge_or_promote_fix} of any release that you rolled back (or the next step deploys it again)"
 
     @property
     def reconciles_with_source(self) -> list[CommandLine]:
@@ -100,15 +100,16 @@ def remaining_steps(
 ) -> tuple[Diagnostic, ...]:
     """Return the warnings that explain how to finish the import.
 
-    `selected` is the import of the environment in -e. `imports` also has those that were published with it, because
-    they share its state branches. `backup_ref` is the local ref that keeps the original commits for review.
+    `imports` has the environment in -e, and those that were published with it because they share its state branches.
+    `selected` is the entry for -e. Its commits cover the shared branches, so the others need no check or log.
+    `backup_ref` is the local ref that keeps the original commits for review.
     """
     # A later step may pass an unpushed commit's ID to --source. A rebase would change that ID, so advise a merge.
     must_keep_commit_ids = any(run_import.reconciles_with_source for run_import in imports.values())
     git_commands = _sync_commands(workspace, must_keep_commit_ids=must_keep_commit_ids)
     log_command = _log_command(workspace, selected.remote_store, backup_ref)
     warnings: list[Diagnostic] = []
-    # If there are `git_commands`, they leave HEAD pushed. Otherwise, warn about the source commits that need a push.
+    # `git_commands` already include any push that HEAD needs. Without them, warn about unpushed source commits.
     if not git_commands:
         warnings += missing_source_warnings(workspace, selected.remote_store, selected.diverged.local_commits)
     for name, run_import in imports.items():
@@ -145,8 +146,6 @@ def missing_source_warnings(
             Code.SOURCE_UNREACHABLE,
             f"local runs of {store.refs.environment} used commit {commit}, which is not on any branch of "
             f"{remote.description}; other clones need it to tear down the units",
-            # The fix covers two cases. If the commit should stay deployed, it must be merged, or the next deployment
-            # undoes it. If a release was rolled back, it must be reverted, or deploying that merge brings it back.
             f"push it with `git push {remote_name(workspace.repository)} {commit}:refs/heads/<branch>`, then merge "
             "that branch unless you rolled it back, or the next deployment undoes its changes; "
             "before you deploy that merge, revert any release that you rolled back",

@@ -1,8 +1,10 @@
-"""Build the transition commit and the report of a finished `nyl teardown`.
+"""Build the transition commit (`transition`) and the report (`section`) of a finished `nyl teardown`.
 
 Suppose that a reconcile died after it deployed `app`, and that `nyl teardown --unit db` runs next. The teardown imports
-the dead run's result for `app`, and `ledger.takeover` records that import. The commit (`transition`) and the report
-(`section`) then list both `db` and `app`.
+the dead run's result for `app`, so the commit and the report list both `db` and `app`.
+
+`ledger.snapshot` is the state before the teardown, and `ledger.takeover` describes the import. `ledger.recorded` and
+`ledger.desired_of` return the units' documents after the teardown.
 """
 
 from collections.abc import Iterator, Mapping
@@ -77,18 +79,18 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     @property
     def unit_kinds(self) -> Mapping[str, Kind]:
-        """Each recorded unit's kind. The run needs it to record a hold that is placed after the transition is built."""
+        """Each unit's kind before the teardown, for recording a hold that arrives after `transition` was called."""
         desired = self.ledger.snapshot.desired
         return {name: (doc.unit.api_version, doc.unit.kind) for name, doc in desired.items()}
 
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Build the transition, which is empty if nothing changed."""
-        # Record the holds that were placed during the run. `kinds` is empty, because a teardown reads no declarations.
+        # Record the holds that have arrived so far. No kinds are passed, so a unit without a record gets a placeholder.
         self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, kinds={}))
         takeover = self.ledger.takeover
         body = summary(self.units, sorted(takeover.recovered), sorted(takeover.imported), self._summary_details)
         transition = ledger_transition(self.ledger, self.facts, self.units, body, runner, evaluated_at)
-        if not transition.desired:  # No unit changed, so the environment's record does not change either.
+        if not transition.desired:  # If no unit's document has changed, keep the environment's record too.
             return transition
         return replace(transition, environment=self._environment_record())
 
@@ -114,20 +116,20 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         for name in self.ledger.look_alikes:
             yield moved_warning(self.ledger, name)
         yield from deletion_warnings(environment, self.deletions, self.rerun_command)
-        # `deletion_warnings` has already reported the teardowns that failed before they destroyed anything.
+        # If a teardown failed before it destroyed anything, skip it, because `deletion_warnings` has reported it.
         reports = [report for report in self.units if report.unit not in self.deletions.failed_before_start]
         yield from condition_warnings(environment, reports, teardown_command=self.rerun_command)
 
     def _environment_record(self) -> EnvironmentRecord | None:
         """Return the environment's new record, or None to keep the stored one."""
-        # This is None unless the run imported a dead reconcile that deployed another source commit.
-        with_imported_commit = imported_record(self.ledger, self.override)
-        record = with_imported_commit or self.ledger.snapshot.environment_record
+        # If an imported dead reconcile deployed another source commit, record that commit. Otherwise, this is None.
+        changed_record = imported_record(self.ledger, self.override)
+        latest_record = changed_record or self.ledger.snapshot.environment_record
         # A held unit is recorded even if it is not deployed, but only a deployed unit has a `uid`.
         is_fully_torn_down = not any(document.unit.uid for document in self.ledger.recorded.values())
-        if is_fully_torn_down and record is not None and record.former_units:
-            return _without_restorable_units(record)
-        return with_imported_commit
+        if is_fully_torn_down and latest_record is not None and latest_record.former_units:
+            return _without_former_units(latest_record)
+        return changed_record
 
     @cached_property
     def _summary_details(self) -> dict[str, object]:
@@ -137,7 +139,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         if delayed_by_hold:
             details["teardownRequested"] = delayed_by_hold
         details.update(self.details)
-        details.update(describe_breaks(takeover.breaks))  # the leases that `nyl lease break` ended
+        details.update(describe_breaks(takeover.breaks))  # the uses of `nyl lease break`
         details.update(audit_details(self.facts, self.outcome.ended, takeover.approvals))
         details.update(self.deletions.details)
         if self.ledger.holds:
@@ -151,7 +153,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         return document.lifecycle is LifecycleState.HELD and document.deletion is not None
 
     def _undeployed_report(self, name: str) -> UnitReport:
-        """Report a named unit that has nothing to tear down, such as one that is in the state only for its hold."""
+        """Report a named unit as held if it has no result. For example, the state may have only the unit's hold."""
         document = self.ledger.desired_of(name)
         kind = document.unit.kind if document else ""
         return UnitReport(name, kind, Result.HELD, detail="it is not deployed", exit=Exit.OK)
@@ -176,11 +178,11 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         return replace(report, category=None, retryable=None)  # These fields describe only a failure.
 
 
-def _without_restorable_units(record: EnvironmentRecord) -> EnvironmentRecord:
-    """Forget the removed units, except those that moved to another environment, where their consumers must find them.
+def _without_former_units(record: EnvironmentRecord) -> EnvironmentRecord:
+    """Clear the list of removed units, so that they run again if they are declared again after a full teardown.
 
-    Suppose that the script `seed` was removed without a teardown. If a commit declares `seed` again, nyl normally finds
-    its receipt through `former_units`. Once all other units are torn down, `seed` must run again instead.
+    For example, if the script `seed` is removed and declared again, nyl normally finds its receipt through this list.
+    A unit that has moved to another environment stays listed, because its consumers must find it there.
     """
     return replace(record, former_units=tuple(former for former in record.former_units if former.moved_to))
 

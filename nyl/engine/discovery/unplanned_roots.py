@@ -1,8 +1,10 @@
 """Report the root modules that a pull request changes, but that nyl does not plan because no enabled unit has them.
 
 Suppose that a pull request edits `live/prod/db`, whose unit is disabled. The change would get a green check and never
-be deployed. `unplanned_root_warnings` reports such a *root*, and `deleted_root_warnings` reports a deleted one whose
-resources would remain.
+be deployed. `unplanned_root_warnings` reports it. `deleted_root_warnings` reports a deletion that leaves resources.
+
+A *module* is any directory with configuration files. A *root* is a directory that a unit deploys or could deploy. A
+*stack block*, such as `unit "vpc"` in `terragrunt.stack.hcl`, generates a root, such as `.terragrunt-stack/vpc`.
 """
 
 from collections import defaultdict
@@ -55,7 +57,7 @@ def unplanned_root_warnings(changes: ChangedFiles, planned_environments: Collect
     project = changes.workspace.project_at(changes.commit)
     instances = list(_instances(changes.workspace, project, changes.commit))
     yield from _disabled_root_warnings(project, instances, changes, planned_environments)
-    yield from _undeclared_root_warnings(project, instances, changes)
+    yield from _root_without_unit_warnings(project, instances, changes)
     enabled_units = [(each.unit, each.directory) for each in instances if each.is_enabled]
     yield from changed_stack_warnings(project, enabled_units, changes)
 
@@ -66,8 +68,8 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
     `stateless` are the environments without nyl's state, which have no teardowns. Raises the project's errors at the
     base and at the pull request's commit.
     """
-    removed_blocks = removed_block_directories(changes)
-    if not changes.deleted_modules and not removed_blocks:
+    removed_block_dirs = removed_block_directories(changes)
+    if not changes.deleted_modules and not removed_block_dirs:
         return
     workspace = changes.workspace
     old_project = workspace.project_at(changes.base)
@@ -75,26 +77,27 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
     old_units = [instance.unit for instance in old_instances]
     old_roots = {instance.directory for instance in old_instances}
     old_roots.update(undeclared_directories(workspace, old_project, changes.tree_at(changes.base), old_units))
-    deleted_roots = (old_roots & changes.deleted_modules) | _roots_of_blocks(removed_blocks, old_roots)
+    deleted_roots = (old_roots & changes.deleted_modules) | _roots_of_blocks(removed_block_dirs, old_roots)
     new_project = workspace.project_at(changes.commit)
     new_instances = list(_instances(workspace, new_project, changes.commit))
 
-    def needs_no_warning(old: _Instance) -> bool:
+    def is_planned_or_moved(old: _Instance) -> bool:
         if old.is_enabled and old.environment.name not in stateless:
             return True  # the environment's plan shows what happens to the unit
         for new in new_instances:
             if new.document.name != old.document.name or new.environment.name != old.environment.name:
                 continue
             if new.is_enabled:
-                return True  # either it has moved, or its plan fails for lack of the directory
+                return True  # either the root has moved, or the unit's plan fails because the directory is missing
+            # The unit may now point to a deleted module that was not a root before, so check both sets.
             is_deleted = new.directory in deleted_roots or new.directory in changes.deleted_modules
             if not is_deleted and changes.has_directory(new.directory):
                 return True  # the root has only moved
         return False
 
     deleted_instances = [old for old in old_instances if old.directory in deleted_roots]
-    covered_roots = {old.directory for old in deleted_instances if needs_no_warning(old)}
-    for directory in sorted(deleted_roots - covered_roots):
+    planned_or_moved_roots = {old.directory for old in deleted_instances if is_planned_or_moved(old)}
+    for directory in sorted(deleted_roots - planned_or_moved_roots):
         message = f"This pull request deletes `{directory}`, but nyl plans no teardown for it, so its resources remain."
         fix = "unless the root has moved or its resources should stay, destroy them before you merge"
         yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING)
@@ -117,7 +120,7 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
     """
     sources = AnalyzedSources.at(workspace, project, commit)
     enabled_by_environment = {
-        name: project.render_adding(environment, Problems()).units  # without the units that fail to render
+        name: project.render_adding(environment, Problems()).units  # This omits the units that fail to render.
         for name, environment in project.environments.items()
     }
     for document in project.units:
@@ -129,7 +132,7 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
         environments = selecting or list(project.environments.values())
         for environment in environments:
             unit = enabled_by_environment[environment.name].get(document.name) if selecting else None
-            # Only enabled units have been rendered so far, so render a disabled or unselected one now.
+            # If the unit is disabled or not selected, `enabled_by_environment` lacks it, so render it now.
             if unit is None and (spec := project.spec_of(document, environment)):
                 unit = rendered_unit(document, spec, kind)
             if unit is None:
@@ -207,10 +210,9 @@ def _has_separate_plan(project: Project, environment: str, planned_environments:
     return project.config.github.separate_plans and runs_checked_out_commit and environment not in planned_environments
 
 
-def _undeclared_root_warnings(
+def _root_without_unit_warnings(
     project: Project, instances: Sequence[_Instance], changes: ChangedFiles
 ) -> Iterator[Diagnostic]:
-    """Yield a warning for each changed root that has no unit at all."""
     units = [instance.unit for instance in instances]
     tree = changes.tree_at(changes.commit)
     for directory, location in sorted(undeclared_directories(changes.workspace, project, tree, units).items()):
