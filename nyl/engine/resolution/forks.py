@@ -2,9 +2,9 @@
 
 Suppose that `main` added `db` after a hotfix branched off. The hotfix lacks `db` but did not remove it, so deploying
 the hotfix must not tear `db` down. The hotfix may also have an older version of a migration with `forwardOnly: true`.
-That migration must not run, unless the hotfix changed it. Any other unit runs as the hotfix declares it.
+That migration must not run, unless the hotfix changed it.
 
-`Forks` answers such questions. It first compares the source commit with a *recorded* commit from nyl's state:
+Each method of `Forks` first finds the relation of the source commit to a *recorded* commit from nyl's state:
 
 | `Relation` | The source commit | Example |
 | --- | --- | --- |
@@ -15,6 +15,9 @@ That migration must not run, unless the hotfix changed it. Any other unit runs a
 
 If the commits have diverged, only the changes on the source's side are intended. To find those, nyl compares a unit's
 spec and files (a `UnitVersion`) in the source commit with those in the merge base.
+
+--worktree deploys uncommitted files as a commit without parents. Such a commit has no history, so on either side the
+relation is computed from its *base commit*, which is the commit that was checked out.
 """
 
 from collections.abc import Callable
@@ -56,7 +59,7 @@ class Forks:
         self._store = store
         self._ledger = ledger
         self._source_commit = source.commit
-        # A --worktree commit has no parents, so use the checked-out commit's history. An empty repository gives None.
+        # `source.snapshot` is set only with --worktree. Its base commit is None if the repository has no commits.
         self._tip_for_history = source.snapshot.base if source.snapshot else source.commit
         self._versions = UnitVersions(workspace, prepared.name, environment_names(ledger.snapshot.record))
         self._fork = cache(self._find_fork)
@@ -79,7 +82,7 @@ class Forks:
         return self._fork(recorded).relation is Relation.DIVERGED
 
     def keeps(self, document: DesiredUnit, recorded: str, *, is_forward_only: bool) -> bool:
-        """Return whether a unit that a recorded commit declares must stay, although the source commit lacks it.
+        """Return whether a unit that the source commit lacks must stay. The commit `recorded` declares the unit.
 
         A hotfix keeps the units that it did not remove itself. A rollback keeps only those with `forwardOnly: true`.
         """
@@ -88,10 +91,7 @@ class Forks:
         return keeps_unit(fork.relation, has_removed, is_forward_only=is_forward_only)
 
     def removes(self, document: DesiredUnit, recorded: str) -> bool:
-        """Return whether the source commit removes a unit that an earlier run kept because of `keeps`.
-
-        `recorded` declares the unit. The answer is yes if the source descends from it, or if a hotfix removed the unit.
-        """
+        """Return whether the source has removed a unit that an earlier run kept. `recorded` declares that unit."""
         fork = self._fork(recorded)
         return removes_spared_unit(fork.relation, partial(self._source_removed, document, fork.bases))
 
@@ -103,10 +103,10 @@ class Forks:
         fork = self._fork(former.removed_at)  # `removed_at` is the commit that removed the unit.
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
-        return self._source_added_or_removed(former.unit, former.names, fork.bases)
+        return self._source_changed_presence(former.unit, former.names, fork.bases)
 
     def rolls_back_removal(self, document: DesiredUnit, recorded: str) -> bool:
-        """Return whether the source is an ancestor of a recorded commit that no longer declares a unit."""
+        """Return whether the source is a rollback from `recorded`, a later commit that no longer declares the unit."""
         if self._fork(recorded).relation is not Relation.OLDER:
             return False
         self._fetch_files(recorded)
@@ -118,8 +118,7 @@ class Forks:
         if source is None or recorded == self._source_commit:
             return _Fork(Relation.CONTAINS)
         with suppress(NylError):
-            # If `recorded` is from --worktree, compare the commit that was checked out.
-            recorded = self._store.access.base_commit(recorded)
+            recorded = self._store.access.base_commit(recorded)  # This changes only a commit from --worktree.
             # An ordinary deployment is usually recognized without a fetch.
             if is_known_ancestor(self._workspace.repository, recorded, source):
                 return _Fork(Relation.CONTAINS)
@@ -128,14 +127,14 @@ class Forks:
 
     def _fetch_and_compare(self, source: str, recorded: str) -> _Fork:
         remote_refs = SourceRemote(self._workspace).refs
-        # `precedes` always searches all branches and tags. It returns None if the history is unavailable.
+        # `refs=()` adds nothing to the default search of all branches and tags. The result is None without the history.
         source_precedes = partial(precedes, self._workspace.repository, remote_refs, source, refs=())
         is_source_older = source_precedes(recorded)
-        # If `recorded` is from --worktree, compare again with the commit that was checked out. A shallow clone may need
-        # a fetch to find that out. This check comes second, because the search above usually saves that fetch.
-        checked_out = self._store.access.base_commit(recorded, fetch=True)
-        if checked_out != recorded:
-            recorded = checked_out
+        # A shallow clone may have lacked `recorded`, so that `_find_fork` could not see that it is from --worktree.
+        # The search above has usually fetched the commit. If it turns out to have a base commit, compare that instead.
+        base_commit = self._store.access.base_commit(recorded, fetch=True)
+        if base_commit != recorded:
+            recorded = base_commit
             is_source_older = recorded != source and source_precedes(recorded)
         if is_source_older is None:
             return _Fork(Relation.UNKNOWN)
@@ -150,7 +149,7 @@ class Forks:
         SourceRemote(self._workspace).has_commit(commit)  # This fetches the commit if it is missing.
 
     def _is_older_in_hotfix(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
-        if not bases:  # Without a merge base to compare with, assume that the hotfix has changed the unit.
+        if not bases:  # Without a merge base, the hotfix's changes are unknown. The unit counts as changed, and runs.
             return False
         base_versions = [self._version_at(unit, base) for base in bases]
         if has_own_change(self._versions.version(unit, self._source_commit), base_versions):
@@ -158,13 +157,11 @@ class Forks:
         return any(self._lacks_recorded_changes(unit, recorded, base) for base in bases)
 
     def _lacks_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
-        """Return whether the source lacks a change that was made to a unit between `base` and `recorded`.
-
-        If the recorded branch was squash-merged, the source has its changes but not its commits, so compare contents.
-        """
+        """Return whether the source lacks a change that was made to a unit between `base` and `recorded`."""
+        # If the recorded branch was squash-merged, the source has its changes but not its commits, so compare contents.
         versions = self._versions
-        # If the recorded commit or its unit cannot be read, assume that the source lacks a change. For example, a
-        # commit from --worktree may exist only in the state repository.
+        # The hotfix has not changed this unit. If the recorded version cannot be read, assume that it is the newer one.
+        # For example, a commit from --worktree may exist only in the state repository.
         if self._workspace.objects.resolve(recorded) is None:
             return True
         recorded_name = self._name_at(unit, recorded)
@@ -195,9 +192,10 @@ class Forks:
 
     def _source_removed(self, document: DesiredUnit, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side removed or disabled a unit. Without `bases`, search its whole history."""
-        return self._source_added_or_removed(document.unit, (document.unit.name, *former_names(document)), bases)
+        return self._source_changed_presence(document.unit, (document.unit.name, *former_names(document)), bases)
 
-    def _source_added_or_removed(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
+    def _source_changed_presence(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
+        """Return whether the source's side added a unit that the source declares, or removed one that it lacks."""
         history = DeclarationHistory(self._workspace, self._environment)
         tip = self._tip_for_history or self._source_commit  # The two commits differ only with --worktree.
         return history.changes_ownership(unit, frozenset(names), self._source_commit, tip, bases)

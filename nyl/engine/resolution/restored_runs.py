@@ -3,9 +3,9 @@
 Suppose that a run deploys `db`, and then cannot reach the remote. It writes a copy of its run ref, a *saved run*, to
 the clone and to a file. When that copy is pushed later, there are two cases:
 
-* If no other run has imported the run yet, its run ref gets the missing results, and the next run imports them.
-* Otherwise, the import found no result and made `db` uncertain. The *late result* is pushed as a finished run.
-  While `db` is uncertain, the next run only keeps that result as *evidence*, which `nyl recover --accept` can adopt.
+* If no other run has imported the run yet, `_merged_with_remote` adds the missing results to its run ref.
+* Otherwise, the import found no result and made `db` uncertain. `_late_results` builds a new run ref with the *late
+  result*. While `db` is uncertain, nyl keeps that ref in `snapshot.evidence`, for `nyl recover --accept` to adopt.
 
 A `RunRef` has facts about the run (`record`), each unit's start record (`desired`), and the results (`checkpoints`).
 """
@@ -100,7 +100,7 @@ def _push_with_retries(
     for _ in attempts(access.clock.sleep, _TRIES):
         updates = _prepare_push(store, saved_ref, snapshot, Committer(identity, access.clock.now()))
         if not updates:
-            access.on_wait(f"the saved run {run} has no results that are missing from the state")
+            access.on_wait(f"the saved run {run} has no results that are missing from the state")  # prints progress
             return snapshot
         access.on_wait(f"pushing the saved run {run}")
         result = access.push(updates, "saved run")
@@ -114,7 +114,7 @@ def _push_with_retries(
         run_update = updates[0]
         if remote_ref is not None and remote_ref.commit == run_update.new:
             return snapshot
-        # If a ref moved, the push only lost a race. Otherwise the remote refused it, and repeated refusals raise.
+        # If a ref moved, the push only lost a race. Otherwise the remote refused it. Repeated refusals raise an error.
         has_ref_moved = snapshot.lease_commit != before_push.lease_commit or remote_ref != before_push.runs.get(run)
         consecutive_refusals = 0 if has_ref_moved else consecutive_refusals + 1
         access.check_refusals(consecutive_refusals, result)
@@ -130,7 +130,8 @@ def _prepare_push(
     """
     run = saved_ref.record.run
     remote_ref = snapshot.runs.get(run)
-    # The run is already imported if its run ref is deleted, or if the lease lists it as recorded in the state.
+    # When a command records results in the state, it lists their runs in the lease (`recorded_runs`). The run is
+    # therefore already imported if the lease lists it, or if its run ref has been deleted.
     if remote_ref is None or run in recorded_runs(snapshot.lease, {run: remote_ref.commit}):
         new_ref = _late_results(store, saved_ref, snapshot)
     else:
@@ -153,29 +154,28 @@ def _prepare_push(
 
     assert lease is not None
     assert snapshot.lease_commit is not None
-    finished_lease = successor(lease, LeaseState.FINISHED)
+    finished_lease = successor(lease, LeaseState.FINISHED)  # the same lease, marked as finished
     lease_commit_spec = committer.lease(finished_lease, (snapshot.lease_commit,))
     run_commit, lease_commit = store.access.writer.write([run_commit_spec, lease_commit_spec])
     return [RefUpdate(ref_name, run_commit, parent), RefUpdate(store.refs.lease, lease_commit, snapshot.lease_commit)]
 
 
 def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot) -> RunRef | None:
-    """For a run that was already imported, return a run ref with the saved results that the state needs, or None.
-
-    The other results are dropped, so that an old saved run cannot bring back a unit that was removed since.
-    """
+    """For a run that was already imported, return a run ref with the saved results that the state needs, or None."""
     run = saved_ref.record.run
-    state_read_by_run = saved_ref.record.read_observed  # a commit of nyl's observed state
-    saved_ref = with_stored_names({run: saved_ref}, snapshot)[run]  # a unit may have been renamed since
-    # If the commit is unknown, any unit's observed document may have changed since.
-    changed = store.changed_since(snapshot, state_read_by_run) if state_read_by_run else snapshot.observed.keys()
+    state_commit_read = saved_ref.record.read_observed
+    saved_ref = with_stored_names({run: saved_ref}, snapshot)[run]  # Use the present names of any renamed units.
+    # Find the units whose observed documents differ from those that the run read. If that is unknown, take all.
+    changed = store.changed_since(snapshot, state_commit_read) if state_commit_read else snapshot.observed.keys()
+    # Keep only the needed results, so that an old saved run cannot bring back a unit that was removed since.
     checkpoints = {
         unit: checkpoint
         for unit, checkpoint in saved_ref.checkpoints.items()
         if _is_result_needed(unit, saved_ref, snapshot, changed_since_run=unit in changed)
     }
-    already_kept = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
-    if all(unit in already_kept for unit in checkpoints):
+    already_pushed = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
+    # There is nothing to push if no result is needed, or if an earlier push has delivered all the needed ones.
+    if all(unit in already_pushed for unit in checkpoints):
         return None
     record = replace(saved_ref.record, state=RunState.FINISHED, executing={})
     start_records = {unit: document for unit, document in saved_ref.desired.items() if unit in checkpoints}
@@ -183,7 +183,6 @@ def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot)
 
 
 def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, changed_since_run: bool) -> bool:
-    """Return whether the state needs a late result. `changed_since_run` refers to the unit's observed document."""
     start_record = saved_ref.desired.get(unit)
     desired = snapshot.desired.get(unit)
     # If the unit was removed since, or created again with a new uid, the result describes other resources.
@@ -191,12 +190,12 @@ def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, 
         return False
     run = saved_ref.record.run
     saved_result = saved_ref.checkpoints[unit].observed
-    # If the observed document of `db` has changed since the run read it, the import has usually made `db` uncertain.
-    # The result is needed only while `db` is still uncertain.
+    # If the unit's observed document differs from the one that the run read, the import has usually made the unit
+    # uncertain. The result is needed only while the unit is still uncertain.
     if changed_since_run:
         return _is_uncertain_about(snapshot.observed.get(unit), saved_result, run, start_record.execution_key)
-    # Otherwise, `db` is as it was before the run, for example because `nyl recover --retry` has cleared the condition.
-    # The result is then needed only if it is a success, and its inputs are still the desired ones.
+    # The document has the same content as before the run. For example, the import added a condition, and `nyl recover
+    # --retry` removed it again. The result is then needed only if it is a success with the inputs that are now desired.
     return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
 
 
@@ -205,6 +204,7 @@ def _is_uncertain_about(observed: ObservedUnit | None, saved_result: ObservedUni
     if observed is None or observed.condition is None or observed.condition.state is not ConditionState.UNCERTAIN:
         return False
     condition = observed.condition
+    # The saved result may itself be an uncertain condition. If the state has that condition, it has the result.
     has_result = condition == saved_result.condition or _has_receipt_of(observed, run)
     is_same_execution = condition.run == run or condition.execution_key == key
     return is_same_execution and not has_result
@@ -220,7 +220,7 @@ def _merged_with_remote(saved_ref: RunRef, remote_ref: RunRef) -> RunRef | None:
     if saved_ref.record.state is RunState.FINISHED:
         return replace(saved_ref, record=replace(saved_ref.record, breaks=remote_ref.record.breaks))
     # The run may have continued after it saved this copy, so add only the results that the remote ref still waits for.
-    # If `db` is executing but also has a checkpoint, skip it. It has started again, and the copy's result may be older.
+    # If a unit is executing but also has a checkpoint, it has started again, so the copy's result may be outdated.
     missing = {
         unit: checkpoint
         for unit, checkpoint in saved_ref.checkpoints.items()

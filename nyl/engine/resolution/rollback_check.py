@@ -3,16 +3,19 @@
 Suppose that `main` has the commits 1 and 2, commit 2 is deployed, and a late job runs for commit 1. Commit 1 is
 *behind*, because it lacks the tip of its branch. It also lacks a deployed commit, so `check_rollback` stops the job.
 
-Other cases depend on what the environment follows. That is the branch or tag in `spec.source.revision`, or else the
+Each rule below gets two objects. `comparison` has the source `commit`, the `deployed` one, and their `ancestry`.
+`branch` describes the source commit's branch, and has `missing_tips` if the commit is behind.
+
+The rule depends on what the environment follows. That is the branch or tag in `spec.source.revision`, or else the
 checkout. The checkout must be on a protected branch, unless the environment sets `allowUnprotectedSource`.
 
 | The source commit is | Follows a revision | Follows a protected checkout | Follows any checkout |
 | --- | --- | --- | --- |
 | The tip of a rewritten branch | Runs | Runs | Runs |
-| The tip after a force push back to commit 1 | Runs | Stops, unless --source deployed commit 2 | Runs |
+| The tip after a force push back to commit 1 | Runs | Stops (runs if commit 2 came from --source) | Runs |
 | Commit 1 in a detached checkout | Does not apply | Stops | Stops only in CI |
 
-`comparison` has the source `commit` and the `deployed` one. Reading its `ancestry` fetches the deployed history.
+With --local (`is_local`), nyl cannot fetch, so the clone may have outdated tips, or lack the deployed commit.
 """
 
 from enum import Enum, StrEnum, auto
@@ -33,8 +36,7 @@ from nyl.git.merges import fetch_merge_base
 class Follows(Enum):
     """What selects an environment's source commit if the command line does not."""
 
-    PROTECTED_CHECKOUT = auto()
-    """The protected branches are those in `protectedRefs`, or else the default branch."""
+    PROTECTED_CHECKOUT = auto()  # The protected branches are those in `protectedRefs`, or else the default branch.
     ANY_CHECKOUT = auto()
     REVISION = auto()
 
@@ -75,13 +77,14 @@ def _protected_checkout_rollback(comparison: SourceComparison, branch: "_SourceB
     workspace = comparison.workspace
     is_offline_full_clone = workspace.is_local and not workspace.repository.is_shallow
     if comparison.ancestry.is_unavailable:
-        # A full clone that lacks the deployed commit shows that the source commit does not contain it. --local prevents
-        # a fetch, so assume that both are on the same branch, unless --source may have selected the deployed commit.
+        # If a full clone lacks the deployed commit, the source commit cannot contain it. With --local, treat the
+        # missing commit as a newer one of this branch, unless --source may have deployed it (`may_be_override`).
         if is_offline_full_clone and not comparison.deployed.may_be_override:
             return Rollback.DIVERGED
         return Rollback.UNKNOWN
     if comparison.ancestry.is_source_older:
         # If --source deployed a feature branch, allow a return to `main`, although `main` is that branch's ancestor.
+        # `is_at_branch` is true if the checkout is on a branch, or detached at a branch's tip.
         returns_from_override = comparison.deployed.may_be_override and branch.is_at_branch
         if not returns_from_override:
             return Rollback.OLDER
@@ -108,7 +111,7 @@ def _detached_job_rollback(comparison: SourceComparison, branch: "_SourceBranch"
             return Rollback.UNKNOWN
         return Rollback.OLDER if comparison.ancestry.is_source_older else None
     # The commit is a branch's tip. A detached checkout is compared with the default branch, so a feature branch's tip
-    # may seem to be behind. Allow such a tip, unless it is an ancestor of the deployed commit or that is unknown.
+    # may seem to be behind. If such a tip is known not to be an ancestor of the deployed commit, allow it.
     if branch.missing_tips and not comparison.ancestry.is_unavailable and not comparison.ancestry.is_source_older:
         return None
     return _branch_rollback(comparison, branch)
@@ -157,11 +160,12 @@ class _SourceBranch(Struct, frozen=True, dict=True):
         return self.comparison.deployed.state_commit
 
     def _fetch_tips(self) -> dict[str, str]:
-        """Map the tips to their refs. The order matters, because the error's fix names the first missing tip."""
+        """Map the branch's tips to their refs. The order matters, because the error names the first missing tip."""
         remote = self.comparison.remote
         if self.revision:
             preferred = remote.revision_tips(self.revision, self._as_of)[:1]  # a branch before a tag of the same name
             return dict.fromkeys(preferred, self.revision)
+        # For a protected checkout, take the tips of the protected branches that are ahead of the source commit.
         protected: dict[str, str] = {}
         if self.follows is Follows.PROTECTED_CHECKOUT:
             protected = newer_tips(remote, self.comparison.environment, self.comparison.commit, self._as_of)
@@ -176,7 +180,7 @@ class _SourceBranch(Struct, frozen=True, dict=True):
         return tips
 
     def has_deployed_commits_that_source_lacks(self) -> bool:
-        """Return whether a missing tip contains a deployed commit that the source commit has lost by accident."""
+        """Return whether a missing tip contains a deployed commit that the source commit lacks by accident."""
         refs = self.comparison.remote.refs
         deployed = self.comparison.ancestry.commit
         if self.comparison.source_contains(deployed):

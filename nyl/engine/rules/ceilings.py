@@ -3,10 +3,12 @@
 If the reviewed plan resizes `db`, and the fresh plan also deletes a disk, `describe_excess` returns "it would also
 delete ...". A fresh plan with the reviewed digest is always allowed. For any other, this table shows what is allowed:
 
-    Both plans list       The reviewed plan has a digest          The reviewed plan is provisional (has no digest)
-    actions and values    the reviewed actions and values         the reviewed actions and values
-    only actions          only a plan without actions             the reviewed actions, with any values
-    neither               nothing                                 anything, unless the reviewed plan lists an action
+    The two plans              The reviewed plan has a digest     The reviewed plan is provisional (has no digest)
+    list actions and values    the reviewed actions and values    the reviewed actions and values
+    list only actions          only a plan without actions        the reviewed actions, with any values
+    do not both list actions   nothing                            anything, unless the reviewed plan lists an action
+
+Three flags of a `Ceiling` allow more than the table: `is_unplanned`, `ignores_updates` and `ignores_values`.
 
 nyl *masks* a secret in an address or an attribute's name, as in `disk.data["***"]`. In two plans, the same masked text
 can mean different objects, so it is no evidence that a change was reviewed.
@@ -45,13 +47,13 @@ class Ceiling(Struct, frozen=True):
     ignores_values: bool = False
     """Whether the attributes in `values` may get any value. Set if CI applies its own plan without a person."""
 
-    # The remaining fields are used only by `plan_stops.py`.
+    # The remaining fields do not affect the comparison. `plan_stops.py` applies them.
     newer_commit_message: str = ""
-    """Set if the branch has a newer commit, which may still need a resource. It explains why destroying is refused."""
+    """If the branch has a newer commit than this run's, the run may not destroy anything. This text explains why."""
     accepts_key: bool = False
-    """Whether an unchanged `key` is enough for a script whose plan differs each time, such as by printing the time."""
+    """Whether a script whose plan differs each time, as by printing the time, may run if its `key` is unchanged."""
     ignores_copied_digest: bool = False
-    """Whether the fresh plan may differ from a digest that CI, and not a person, passed to --approve."""
+    """Whether to ignore a mismatch with the digest in --approve, if a CI job copied that digest from its own plan."""
 
 
 def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
@@ -60,9 +62,9 @@ def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
         return ""
     if ceiling.is_unplanned:
         listed = enumerated(destructions_and_invocations(planned.resources or ()) or planned.destructions or ())
+        # In this message, "preview" means a provisional plan.
         return f"it had no plan or preview, and it would {listed}" if listed else ""
-    # If either plan does not list its actions, the plans cannot be compared, so assume that they differ. Only a
-    # provisional plan that lists no action sets no limit.
+    # If either plan does not list its actions, the plans cannot be compared. This is the table's last row.
     if ceiling.resources is None:
         return "the planned values changed" if ceiling.digest else ""
     if planned.resources is None:
@@ -135,7 +137,7 @@ def differing_attributes(planned: Planned, ceiling: Ceiling) -> tuple[str, ...]:
     Reports show only the start of the list. If 20 functions have a new build time and one also has a new image, the
     image must not be cut off. The list therefore has the first occurrence of each attribute before any repetition.
     """
-    # The list explains why a digest differs. Values can be the reason only if the plan has an `outline`.
+    # The list explains why a digest differs. A driver reports a separate `outline` only if its digest covers values.
     digest_covers_values = bool(planned.outline)
     if not digest_covers_values:
         return ()

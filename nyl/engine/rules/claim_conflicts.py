@@ -6,8 +6,10 @@ rejects `prod/db`. Each unit is described by a `Claimant`, in which `applied` me
     Claimant("dev", "db", "Terraform", claims={"s3://a/db": "lineage 4f2a, serial 5"}, applied=True)
 
 A claim maps a resource to its *instance ID*. Until the resource exists, the ID is "" and the claim is only *reserved*.
-After that, it is *established*. `owners` are the units in any environment's state, and `declared` are the units in the
-source commit.
+After that, it is *established*. A unit `has_had_resources` if it has a receipt or an established claim.
+
+For a unit that is about to run, `unit.claims` are its recorded claims, and `wanted` or `found` are those that it would
+use now. `owners` are the units in any environment's state, and `declared` are the units in the source commit.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -56,7 +58,7 @@ def execution_error(
     in_preview: bool = False,
     declared: Declarations | None = None,
 ) -> NylError | None:
-    """Reject an execution on a resource that another unit owns. `unit` is about to use the `wanted` claims."""
+    """Reject an execution on a resource that another unit owns."""
     # If the unit has already applied all these resources, another unit's mere reservation must not block it.
     has_applied_all_wanted = unit.applied and wanted.keys() <= established(unit.claims).keys()
     if has_applied_all_wanted:
@@ -76,26 +78,27 @@ def execution_error(
 
 
 def adoption_error(unit: Claimant, found: Claims, declared: Iterable[Claimant]) -> NylError | None:
-    """Reject a unit that would start to use an existing resource, `found` by its driver, that another unit declares.
+    """Reject a unit that would *adopt* (start to use) an existing resource that another unit declares.
 
     For example, `prod/db` runs for the first time and finds `s3://a/db`, which `dev/db` declares and may have created.
     """
     already_used = established(unit.claims)
+    # Unlike `established`, this omits a claim whose ID is None, which means that the ID is unknown.
     existing = {name: instance_id for name, instance_id in found.items() if instance_id}
     adopted = {name: instance_id for name, instance_id in existing.items() if name not in already_used}
     return duplicate_error(replace(unit, claims=adopted), declared)
 
 
 def is_new_to(unit: Claimant, found: Claims) -> bool:
-    """Return whether a driver has `found` resources that the unit cannot have created."""
-    if not found or established(unit.claims):  # If the unit has had any resource, the found ones may be its own.
+    """Return whether the `found` claims are the unit's first ones, so that it cannot have created their resources."""
+    if not found or established(unit.claims):
         return False
-    # If the unit has reserved a resource, that resource is not new, because a run may have created it and then died.
+    # If the unit has reserved a found resource, a run may have created that resource and then died.
     return found.keys().isdisjoint(unit.claims or {})
 
 
 def preview_adoption_error(unit: Claimant, found: Claims) -> NylError | None:
-    """Reject a preview's unit that finds resources it did not create. Removing the preview would destroy them."""
+    """Reject a preview's unit that would adopt an existing resource, which the preview's removal would destroy."""
     adopts_existing_resources = established(found) and is_new_to(unit, found)
     if not adopts_existing_resources:
         return None
@@ -144,7 +147,7 @@ def dropped_claims_warning(unit: Claimant, dropped: Sequence[str]) -> Diagnostic
 
 
 def with_reconcile_fix(unit: Claimant, conflict: NylError) -> NylError:
-    """Advise a reconcile if a teardown conflicts only because the commit that moved the unit is not deployed yet."""
+    """Make a teardown's error advise a reconcile. The caller has found that a newer commit resolves the conflict."""
     reconcile = command("reconcile", unit.environment)
     fix = Sentence("run ", reconcile, f" to deploy the commit that moved {unit.name}, then repeat the teardown")
     return claim_error(unit, conflict.diagnostic.message, fix)

@@ -8,7 +8,7 @@ If you edit one of a unit's files, its execution key no longer matches its recei
     its last execution failed                  READY if the failure is retryable, and otherwise FAILED
     its last execution was interrupted         READY if it is safe to repeat or to inspect, and otherwise UNCERTAIN
 
-A unit that gets the status FAILED or UNCERTAIN waits for `nyl recover`, even if a later commit changes its key.
+A FAILED or UNCERTAIN unit waits for `nyl recover`, even if a later commit changes its key. A preview never waits.
 """
 
 from collections.abc import Sequence
@@ -52,15 +52,15 @@ class Decision(Struct, frozen=True):
     """Whether the driver must first inspect the effects of an uncertain execution."""
     # The next three flags are the reasons to run a unit although its receipt has the present key.
     drifted: bool = False
-    """Whether `nyl verify` found drift. It is cleared if a failed drift repair awaits approval, to block consumers."""
+    """Whether `nyl verify` has found drift. An execution for this reason is a *drift repair*."""
     repaired: bool = False
-    """Whether a person has changed the unit's resources with `nyl exec`. This is unrelated to a drift repair."""
+    """Whether a person has changed the unit's resources with `nyl exec`."""
     forced: bool = False
     """Whether --reapply makes the unit run."""
     restores: bool = False
     """Whether the driver must also revert manual changes to the resources, because of drift or --reapply."""
     unsafe: bool = False
-    """Whether executing the unit again may need an approval. Set only if the unit is current or `inspecting`."""
+    """For a current or `inspecting` unit, whether it may need an approval if the run later has to execute it."""
     approval: Consent | None = None
     """The --approve option that covers this execution, if any."""
     limit: Permission | None = None
@@ -71,13 +71,15 @@ class Decision(Struct, frozen=True):
     @property
     def awaits_drift_repair(self) -> bool:
         """Whether the unit's only work is a drift repair, and this run does not start that repair."""
-        if self.forced or self.repaired:
+        if self.forced or self.repaired:  # --reapply or `nyl exec` is another reason to run.
             return False
         return self.drifted and self.status in (DecisionStatus.DRIFTED, DecisionStatus.AWAITING_APPROVAL)
 
     @property
     def readable(self) -> bool:
         """Whether the receipt is still valid, so that consumers may read it even if the unit waits to run again."""
+        # With one of the three flags, the receipt has the present key. If a drift repair has failed and its retry
+        # awaits approval, the receipt is not valid, so `run_rules.permit` clears `drifted` for that unit.
         if self.status is DecisionStatus.AWAITING_APPROVAL:
             return self.drifted or self.repaired or self.forced
         return self.status in (DecisionStatus.CURRENT, DecisionStatus.HELD, DecisionStatus.DRIFTED)
@@ -96,11 +98,11 @@ def decide(
     """Decide whether a resolved unit runs, is current, or needs an operator.
 
     For an uncertain unit, the driver's recovery `policy` applies: run it again (`CONVERGE`), wait for an operator
-    (`MANUAL`), or inspect its effects (`INSPECT`). After an inspection, the caller passes the result as `inspected`.
-    If the execution turned out to be complete, the caller first replaces the condition in `observed` with a receipt.
+    (`MANUAL`), or inspect its effects (`INSPECT`). An inspection takes two calls. The first returns `inspecting=True`.
+    The second passes the result as `inspected`, and a new receipt in `observed` if the execution proved complete.
 
     `attempted` is whether an unsuccessful execution may have changed the resources since the receipt. `always_retries`
-    is set in a preview. `behavior_version` affects only the reason's wording.
+    is set in a preview, and makes every failed or uncertain unit ready. `behavior_version` affects only the reason.
     """
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None

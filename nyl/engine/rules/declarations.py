@@ -6,6 +6,8 @@ newest declarations in the source history. There can be several, because each me
 
 1. `decide_policy` reduces their policies to one.
 2. `RecordedKinds.leaving_effect` combines that policy with what the unit's driver can do.
+
+`RecordedKinds` also asks a unit's driver for its `RecoveryPolicy`. Otherwise, "policy" means the deletion policy.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -60,7 +62,7 @@ def decide_policy(
 
 
 class RecordedKinds(Struct, frozen=True):
-    """Answers questions about the units in nyl's state, from the drivers of their kinds and their deletion policies."""
+    """Looks up the drivers of the units in nyl's state, to find how each unit is removed or recovered."""
 
     driver_of: Callable[[UnitIdentity], Driver | None]
     """Returns None if the driver is not installed."""
@@ -69,7 +71,7 @@ class RecordedKinds(Struct, frozen=True):
     warnings: list[Diagnostic] = field(default_factory=list)
     """The run adds a warning here for each unit that it retains although the declared policy is Teardown."""
     always_retries: bool = False
-    """Whether every unit is safe to repeat (`CONVERGE`), whatever its driver says, as in a preview environment."""
+    """Whether every unit is safe to repeat (`RecoveryPolicy.CONVERGE`) regardless of its driver, as in a preview."""
 
     def with_policy(self, document: DesiredUnit, policy: DeletionPolicy | None = None) -> DesiredUnit:
         """Return the document with its deletion policy set to `policy`, or by default to its entry in `policies`."""
@@ -79,25 +81,22 @@ class RecordedKinds(Struct, frozen=True):
         return _replace_policy(document, policy, tears_down=self.tears_down(document))
 
     def tears_down(self, document: DesiredUnit) -> bool:
-        """Return whether the unit supports teardown. Assume that it does if its driver is missing."""
+        """Return whether the unit's driver is able to tear it down. A missing driver is assumed to be able."""
         driver = self.driver_of(document.unit)
         return driver is None or Capability.TEARDOWN in driver.capabilities(document.resolved_spec)
 
     def leaving_effect(self, document: DesiredUnit) -> LeavingEffect:
-        """Return whether a leaving unit is torn down, kept as a tombstone, or released.
-
-        If its deletion is already recorded, that record's `intent` decides whether the resources are destroyed.
-        """
+        """Return whether a leaving unit is torn down, kept as a tombstone, or released."""
         document = self.with_policy(document)
         has_retain = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
         deletion = document.deletion
         if deletion is None:
-            destroys = not has_retain and self.tears_down(document)
+            destroys_resources = not has_retain and self.tears_down(document)
         else:
-            destroys = deletion.intent is DeletionIntent.TEARDOWN
-        if destroys:
+            destroys_resources = deletion.intent is DeletionIntent.TEARDOWN
+        if destroys_resources:
             return LeavingEffect.TEARDOWN
-        # DECOMMISSION is `nyl teardown --all`. It releases the units that it does not destroy, even those with Retain.
+        # If the whole environment is torn down (DECOMMISSION), no tombstone is recorded, even for a unit with Retain.
         if deletion is not None and deletion.reason is DeletionReason.DECOMMISSION:
             return LeavingEffect.RELEASE
         if has_retain:
@@ -169,8 +168,7 @@ def spared_since(document: DesiredUnit) -> str | None:
     Suppose that a hotfix branches off before `db` was added. The hotfix lacks `db`, but no commit has removed `db`, so
     nyl *spares* it: `db` is kept as a tombstone, whose deletion policy a later commit can still change.
     """
-    # The field may be stale, because nyl 0.3.0 never clears it. It is stale if the unit was declared again (so it is no
-    # longer a tombstone), or was later removed with Retain.
+    # Ignore the stored field unless the unit is a tombstone without Retain, because nyl 0.3.0 never clears the field.
     if not is_tombstone(document) or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return None
     return document.spared_since

@@ -55,7 +55,6 @@ class Ledger(Struct, dict=True):
     snapshot: StateSnapshot  # not modified, except for renames
     stored_artifact: StoredArtifact
     desired: dict[str, DesiredUnit] = {}
-    """Desired documents that this run wrote or will write."""
     results: dict[str, Checkpoint] = {}
     """Each unit's newest result, if this run obtained or imported one."""
     holds: dict[str, Hold] = {}
@@ -69,19 +68,19 @@ class Ledger(Struct, dict=True):
     inspected: dict[str, InspectOutcome] = {}
     """What the driver of an uncertain unit found when this run inspected its resources."""
     replanned: dict[str, str] = {}
-    """The digest of the plan that this run made, if it differs from the approved digest."""
+    """For a unit whose fresh plan was not approved, that plan's digest."""
     renames: Mapping[str, str] = {}
     """Old name -> new name of the units that this run renames. `snapshot` uses the new names."""
     before_renames: StateSnapshot | None = None
     """The state as it is stored, if there are renames."""
     look_alikes: Mapping[str, LookAlike] = {}
-    """Leaving unit -> the unit that it resembles."""
+    """For a leaving unit, the unit that it resembles."""
     rolled_back: frozenset[str] = frozenset()
     """The units that leave only because the run deploys an older commit, from before they were added."""
     stopped: dict[str, LimitExceeded] = {}
-    """The plan that this run made and was not allowed to apply, and why."""
+    """For a unit whose plan exceeded its approval or another limit, that plan and the reason that it was stopped."""
     replacements: Mapping[str, tuple[str, ...]] = {}
-    """Script that a rollback brings back -> the newer units that may have replaced it, for a warning."""
+    """For a removed script that a rollback declares again, the units that were added since and may do its job now."""
 
     # The inputs of the property `attestations`, by unit.
     dependencies: dict[str, Dependencies] = {}
@@ -92,12 +91,15 @@ class Ledger(Struct, dict=True):
     """The results of the released units that `restore` has brought back."""
 
     def overlay(self, snapshot: StateSnapshot) -> "Ledger":
-        """Return a copy of the ledger on top of another snapshot, whose units it renames according to `renames`."""
+        """Return a copy of the ledger on top of `snapshot`, with `renames` applied to that snapshot.
+
+        A run calls this when it starts, and again if another command has changed the state since the run read it.
+        """
         if not self.renames:
             return replace(self, snapshot=snapshot)
         renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
         new_names = self.renames.values()
-        # If the state already has a record under a new name, the rename overwrites it. Keep its attempts and its hold.
+        # If the state already has a record under a new name, the rename overwrites it. Keep its failures and its hold.
         renamed = with_inherited_attempts(renamed, snapshot, new_names)
         overwritten = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
         kept_holds = {document.unit.name: document.hold for document in overwritten if document.hold}
@@ -120,7 +122,7 @@ class Ledger(Struct, dict=True):
 
     @property
     def recorded(self) -> Mapping[str, DesiredUnit]:
-        """The latest desired documents of all units."""
+        """The latest desired documents of all units, including those that this run has not written to the state yet."""
         kept = {name: document for name, document in self.snapshot.desired.items() if name not in self.dropped}
         return {**kept, **self.desired}
 
@@ -130,7 +132,7 @@ class Ledger(Struct, dict=True):
         return self.dropped & self.takeover.removed
 
     def take_back(self, units: Iterable[str], before: Mapping[str, DesiredUnit]) -> None:
-        """Undo changes to the units' desired documents. `before` is an earlier copy of `self.desired`."""
+        """Reset units to `before`, an earlier copy of `self.desired`, for example to withdraw a rejected teardown."""
         for unit in units:
             self.desired.pop(unit, None)
             if unit in before:
@@ -187,13 +189,13 @@ class Ledger(Struct, dict=True):
         )
 
     def is_held(self, unit: str) -> bool:
-        """Return whether a hold, recorded or sent to this run, freezes the unit."""
+        """Return whether the unit has a hold, either in the state or sent to this run."""
         document = self.snapshot.desired.get(unit)
         has_received_hold = unit in self.holds or self.moved_from(unit) in self.holds
         return has_received_hold or (document is not None and document.lifecycle is LifecycleState.HELD)
 
     def hold_reason(self, unit: str) -> str:
-        """Return the reason of a unit's hold, or "". A recorded hold takes precedence over one sent to this run."""
+        """Return the reason of a unit's hold, or "". A stored hold takes precedence over one sent to this run."""
         document = self.desired_of(unit)
         stored_hold = document.hold if document else None
         hold = stored_hold or self.holds.get(unit) or self.holds.get(self.moved_from(unit) or unit)
@@ -212,10 +214,7 @@ class Ledger(Struct, dict=True):
                 self.desired[unit] = ensure_held(self.snapshot.environment, unit, latest, hold, declared)
 
     def import_result(self, unit: str, key: str | None) -> None:
-        """Import the result that a dead run left for a unit, if any.
-
-        `key` is the unit's current execution key, or None if it has none. It decides whether the result still applies.
-        """
+        """Import a dead run's result for a unit, if any. The result is checked against `key`, unless that is None."""
         imported = self.takeover.import_result(unit, key, self.snapshot)
         if imported is None:
             return
@@ -274,7 +273,7 @@ class Ledger(Struct, dict=True):
 
 
 def with_inherited_attempts(after: StateSnapshot, before: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
-    """Return `after` with the attempts and failures of the records that renames overwrote. `units` are the new names.
+    """Return `after` with the failed executions of the records that renames overwrote. `units` are the new names.
 
     Suppose that `db` is renamed to `store` without `movedFrom`, so `store` runs as a new unit and fails. Once
     `movedFrom` is added, the record of `db` overwrites that of `store`. The failed attempt may have changed the

@@ -1,11 +1,16 @@
 """Decide whether a unit may apply its plan.
 
 Suppose that a person reviews a plan that resizes `db`, and passes it to `nyl reconcile --plan`. The run plans `db`
-again before it applies anything. If that fresh plan also deletes a disk, `check_change` returns a `Stop`, which says
-why the unit waits and which options continue it.
+again before it applies anything. If that fresh plan, `planned`, also deletes a disk, `check_change` returns a `Stop`,
+which says why the unit waits. The execution then ends with the outcome `LimitExceeded`.
 
-The unit's `Permission` has its approval and its limits, which `_stops_in_order` checks. One limit is the *ceiling*, the
-reviewed plan. Another comes from `--shown pr.json`, which allows only the destructions that this plan file shows.
+The unit's `Permission` has its approval (`--approve db=DIGEST`) and these limits, which `_stops_in_order` checks:
+
+    ceiling                      --plan: the reviewed plan, with its `digest` and its execution `key`
+    destruction_needs_showing    --shown pr.json: only the destructions that this plan file shows are allowed
+    destruction_needs_digest     --no-destroy, a rollback or `confirm`: a loss of data needs an approval by digest
+    volumes, known_states        the same, for Kubernetes volumes and for a --local run in an outdated clone
+    destruction_needs_approval   `when: destructive`: a destruction needs an approval, with or without a digest
 
 A script is *varying* if its `plan` step prints different text each time. A digest of that text would never match again,
 so the script reports its execution key as its change digest. `planned.digest == ceiling.key` detects such a script.
@@ -47,10 +52,12 @@ def check_change(planned: Planned, permission: Permission, policies: "Sequence[P
 
     `policies` are the results of the plan's policy checks. A failed check may need a *waiver*, an approval by digest.
     """
+    # An approval may have the plan's outline digest, or its digest from an earlier nyl version (`former_digest`).
+    # Replace either one with `planned.digest`, so that the checks compare a single digest.
     permission = permission.with_change_digest(planned, policies)
     first_stop = next(_stops_in_order(planned, permission), None)
     stop = _with_waiver(first_stop, policies)
-    if stop is None or not stop.needs_consent or not _may_vary(planned, permission):
+    if stop is None or not stop.needs_consent or not _may_be_due_to_unstable_value(planned, permission):
         return stop
     # If a value differs in each plan, no approval of the change digest can match. Offer to approve the plan's outline.
     return replace(
@@ -79,7 +86,6 @@ def _stops_in_order(planned: Planned, permission: Permission) -> Iterator[Stop]:
         yield from _losses_without_digest(planned, permission)
     elif not is_approved_by_digest:
         yield plan_differs(planned.digest)
-    # This limit is set only for a unit with `when: destructive` that has no approval.
     if permission.destruction_needs_approval and (why := destruction_reason(planned)):
         yield Stop(Cause.DESTRUCTIVE, why, _APPROVAL_OF_PLAN)
 
@@ -103,7 +109,7 @@ def _is_varying_script_covered_by_review(planned: Planned, permission: Permissio
     # If a person passed a digest to --approve, that digest decides, and the review cannot replace it.
     if approval is not None and approval.by_person and approval.digest is not None:
         return False
-    # Otherwise the review covers a varying script whose key is unchanged, if the ceiling allows that (`accepts_key`).
+    # Otherwise the review covers a varying script whose key is unchanged, unless its approval has `bind: plan`.
     return permission.ceiling.accepts_key and planned.digest == permission.ceiling.key
 
 
@@ -145,8 +151,7 @@ def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator
         why = f"it would {lost}, and Terraform's state may have changed since this clone's last pull (--local)"
         yield Stop(Cause.OUTDATED_CLONE, why, _APPROVAL_OF_PLAN)
     if permission.destruction_needs_digest:
-        # The message mentions --no-destroy only if the user passed it. The limit can also come from `nyl rollback` or
-        # from `confirm` in nyl.toml, and only those two set `VolumeGuard.ALL`.
+        # Mention --no-destroy only if the user passed it. Only a rollback and `confirm` guard all volumes.
         is_rollback_or_confirm = permission.volumes is VolumeGuard.ALL
         why = "which can lose data" if is_rollback_or_confirm else "and the run has --no-destroy"
         yield Stop(permission.loss_cause, f"it would {lost}, {why}", _APPROVAL_OF_PLAN)
@@ -194,7 +199,7 @@ def _with_waiver(stop: Stop | None, policies: "Sequence[PolicyResult]") -> Stop 
     return Stop(Cause.POLICY_WAIVER, waiver, _APPROVAL_OF_PLAN) if waiver else None
 
 
-def _may_vary(planned: Planned, permission: Permission) -> bool:
+def _may_be_due_to_unstable_value(planned: Planned, permission: Permission) -> bool:
     """Return whether a value that differs in every run, such as a timestamp, could explain why the plan stopped."""
     ceiling = permission.ceiling
     differs_from_approval = _approved_digest(planned, permission) not in (None, planned.digest)
@@ -212,7 +217,7 @@ def _actions(changes: Iterable[ResourceChange] | None) -> set[tuple[str, Resourc
 
 @dataclass(frozen=True)
 class LimitExceeded(AwaitingApproval):
-    """The outcome of an execution whose plan `check_change` has stopped."""
+    """The outcome of an execution whose plan was stopped. It is returned, not raised, and carries the stop's fields."""
 
     reason: str
     planned: Planned | None = None

@@ -32,8 +32,7 @@ def find_renames(
 ) -> dict[str, str]:
     """Map old to new names for the renames that are not recorded yet. Raises NYL-MOVE-INVALID.
 
-    `units` is the ownership set. `dead` has the dead runs, with each unit under its stored name (`db`). `state.runs`
-    has the same runs with the names that they used (`store`).
+    `units` is the ownership set. `dead` has the dead runs, with each unit translated to its stored name (`db`).
     """
     desired, observed = _documents_with_dead_runs(state, dead)
     leaving = {name: document for name, document in desired.items() if name not in units}
@@ -43,11 +42,11 @@ def find_renames(
     free_names = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
 
     # 1. Match by `movedFrom`.
-    runs_with_own_names = [state.runs[run] for run in dead]
-    stored_names = _stored_names_of_dead_run_units(runs_with_own_names, desired)
+    untranslated_runs = [state.runs[run] for run in dead]  # the same runs, but they still say `store`
+    stored_name_of = _stored_names_of_dead_run_units(untranslated_runs, desired)
     moves = list[tuple[str, str]]()
     for name, unit in units.items():
-        moves += [(old, name) for old in _declared_old_names(unit, leaving, stored_names.get(name))]
+        moves += [(old, name) for old in _declared_old_names(unit, leaving, stored_name_of.get(name))]
 
     # 2. Match the rest by their former names. If the rename to `store` is reverted, `db` has no `movedFrom`, but the
     # record of `store` shows that it was called `db`.
@@ -83,6 +82,7 @@ def _documents_with_dead_runs(
 ) -> tuple[dict[str, DesiredUnit], dict[str, ObservedUnit | None]]:
     desired = dict(state.desired)
     observed = dict[str, ObservedUnit | None](state.observed)
+    # `breaks` only explains how a run ended, which does not matter here.
     for name, entries_newest_first in inherited_entries(dead, breaks=()).items():
         newest = entries_newest_first[0]
         if newest.document is not None:
@@ -119,8 +119,8 @@ def _units_sharing_a_name(
 ) -> list[RenderedUnit]:
     """Return the `new` units that have, or have had, one of the names of the leaving unit `document`.
 
-    A new unit's former names are those in its `movedFrom`. The leaving unit's former names come from its record, or
-    else from the source history. `previous_units` is the ownership set that the state last recorded.
+    A new unit's former names are those in its `movedFrom`. The leaving unit's record lists its past renames and its
+    last `movedFrom`. If none of those names matches, the source history is searched.
     """
     candidates = [unit for unit in new if _may_be_renamed_to(document, unit, previous_units)]
     if not candidates or document.unit.uid is None:
@@ -131,8 +131,8 @@ def _units_sharing_a_name(
 
     if found := candidates_with(names_in_record(document)):
         return found
-    # If a commit has removed the unit, it was not renamed. A tombstone shows such a removal, unless it has
-    # `spared_since`: that unit is missing only because the deployed hotfix branched off before the unit was added.
+    # If the unit is a tombstone (RETAINED), a commit has usually removed it, so it was not renamed. The exception has
+    # `spared_since`. It became a tombstone only because a deployed hotfix branched off before the unit was added.
     was_removed_by_commit = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
     if history is None or was_removed_by_commit:
         return []
@@ -141,12 +141,13 @@ def _units_sharing_a_name(
 
 
 def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, previous_units: Collection[str]) -> bool:
+    """Return whether `unit` may be the leaving unit `document`. `previous_units` is the recorded ownership set."""
     if (unit.api_version, unit.kind) != (document.unit.api_version, document.unit.kind):
         return False
     if unit.name not in previous_units:
         return True
-    # The environment already had both names, which suggests two separate units. Their names are compared anyway if the
-    # new unit was renamed from any name, or if the leaving unit was renamed from the new unit's name.
+    # Suppose that `store` is leaving, and the environment already had `db`. They are separate units, unless a rename
+    # may connect them: `db` has a `movedFrom`, or `store` has `movedFrom: db`.
     return bool(unit.former_names) or unit.name in moved_from(document.spec)
 
 

@@ -6,8 +6,10 @@ drift. If `db` is a script that is unsafe to repeat, it awaits approval instead.
 A unit that has to run may need an approval (`_apply_approval`). A current unit runs again in these cases:
 
     Decision.forced     --reapply selects the unit.
-    Decision.repaired   A person has changed it with `nyl exec`. The state calls the record of that change a `Repair`.
-    Decision.drifted    It has drifted. The execution is then a *drift repair*, which is unrelated to a `Repair`.
+    Decision.repaired   A person has changed it with `nyl exec`. `Candidate.repair` is the record of that command.
+    Decision.drifted    It has drifted. The execution is then a *drift repair*, which `RunRules.repairs` allows.
+
+With --reapply or drift, the decision also gets `restores`, which tells the driver to undo any drift.
 """
 
 from collections.abc import Mapping
@@ -38,7 +40,7 @@ class RunRules(Struct, frozen=True):
     drift_repair: DriftRepair = DriftRepair.CONVERGE
     """The Environment's `driftRepair`. With `converge`, a reconcile repairs drift automatically."""
     only: frozenset[str] | None = None
-    """The units selected with --unit in a run. The drift of other units is only reported."""
+    """The units that `nyl reconcile --unit` selects. The drift of other units is only reported."""
     reapplied: frozenset[str] = frozenset()
     """The units that --reapply executes although they are current."""
     reason: str = ""
@@ -52,9 +54,9 @@ class RunRules(Struct, frozen=True):
     retries: bool = False
     """Whether failed and uncertain units run again without `nyl recover`, as in a preview environment."""
     retested: frozenset[str] | None = frozenset()
-    """The units that this run may execute to repeat a test that predates a dependency's last run. None means all."""
+    """The units that may run to repeat a test, as `smoke` does after `web` was deployed again. None means all."""
     planned: frozenset[str] | None = None
-    """The units selected with --unit in `nyl plan`. Unlike `only`, this does not prevent any drift repair."""
+    """The units that `nyl plan --unit` selects. Unlike `only`, this does not prevent any drift repair."""
 
     @property
     def selected(self) -> frozenset[str] | None:
@@ -102,10 +104,10 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
     decision = candidate.decision
     if candidate.current:
         permitted = _permit_current(candidate, rules)
-        # This is noted even if the unit stays current, because the caller may still execute it to repeat a test.
+        # A current unit may still run to repeat a test, so `unsafe` records whether that would need an approval.
         rerun_needs_approval = not candidate.safe or candidate.policy is not None or candidate.repair is not None
-        reverts_manual_changes = permitted.drifted or permitted.forced
-        return replace(permitted, unsafe=rerun_needs_approval, restores=reverts_manual_changes)
+        undoes_drift = permitted.drifted or permitted.forced
+        return replace(permitted, unsafe=rerun_needs_approval, restores=undoes_drift)
     if decision.status is not DecisionStatus.READY:
         return decision
     # If the driver first inspects an uncertain unit, it starts without an approval, because inspecting changes nothing.
@@ -126,7 +128,7 @@ def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
 
 def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
     has_drift = candidate.drift is not None
-    # If this run has already executed the unit, --reapply must not execute it again at the next decision.
+    # If this run has already executed the unit (`fresh`), --reapply must not execute it a second time.
     if candidate.unit in rules.reapplied and not candidate.fresh:
         reason = f"forced with --reapply: {rules.reason}" if rules.reason else "forced with --reapply"
         forced = Decision(DecisionStatus.READY, reason, drifted=has_drift, forced=True)
@@ -144,8 +146,8 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     """Check the approval of a unit that has to run, and decide whether its execution also undoes drift."""
     decision = candidate.decision
     has_drift = candidate.drift is not None
-    # If a drifted unit is ready although its receipt has the present key, its drift repair has failed. The retry is
-    # also a drift repair, and needs the same approval.
+    # If a drifted unit is ready although its receipt has the present key (`keyed`), its drift repair has failed. Mark
+    # the retry as `drifted`, so that it needs the same approval as the first drift repair.
     retries_drift_repair = has_drift and candidate.keyed
     if retries_drift_repair:
         decision = replace(decision, drifted=True)
@@ -217,8 +219,8 @@ def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
     """Make a ready unit await approval, and record the options that would let it run."""
     if stop.lifted_by is not None:
         stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
-    # Consumers may read the receipt of a `drifted` unit that awaits approval. If a drifted unit is not current, its
-    # drift repair has failed, so the flag is cleared to make them wait.
+    # Once a unit awaits approval, `drifted` also lets its consumers read its receipt. If a drifted unit is not current,
+    # its drift repair has failed and its consumers must wait, so clear the flag.
     if not candidate.current:
         decision = replace(decision, drifted=False)
     return _awaiting(decision, stop)

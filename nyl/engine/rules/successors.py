@@ -3,9 +3,9 @@
 Suppose that `db` is renamed to `database` without `movedFrom`. The teardown of `db`, the *leaving* unit, would destroy
 the resources that `database`, its *successor*, is meant to use. Each unit is a `Claimant`, from one of three places:
 
-* `before` has the units of the commit at which `db` last ran, by `declaration`, which is `(environment, name, kind)`.
-* `declared` has the units of the source commit.
-* `owners` has the units in any environment's state.
+* `declared` has the units of the source commit. Their `sources` identify their source directories, such as a module.
+* `before` has the same for the commit at which `db` last ran, by `declaration`, which is `(environment, name, kind)`.
+* `owners` has the units in any environment's state. Only these have results, such as `refused` or a receipt.
 """
 
 from collections.abc import Iterable
@@ -30,17 +30,17 @@ def _find_successor(
     leaving: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
 ) -> Claimant | None:
     owners = list(owners)
-    leaving_sources = before.get(leaving.declaration, leaving).sources  # its source directories, such as its module
+    leaving_sources = before.get(leaving.declaration, leaving).sources
     # `refused` means that a unit's last attempt was stopped because another unit owns the resources that it claims.
-    lost_a_conflict = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
-    for unit in unproven_units(leaving, before, declared, owners):
-        # A module that moves to another environment keeps its name. Only a unit with sources can be such a module.
-        has_same_name = unit.sources and unit.name == leaving.name
-        has_same_source = unit.sources & leaving_sources
+    lost_a_conflict = {other.declaration for other in owners if other.refused and not leaving.is_same_unit(other)}
+    for other in unproven_units(leaving, before, declared, owners):
+        # For example, `dev/db` may have become `shared/db`. The name counts only for a unit with a source directory.
+        may_have_moved = other.sources and other.name == leaving.name
+        has_same_source = other.sources & leaving_sources
         # If the claims are only known at run time (None), or have already conflicted, they may be those of `db`.
-        may_have_same_claims = unit.claims is None or unit.declaration in lost_a_conflict
-        if has_same_name or has_same_source or may_have_same_claims:
-            return unit
+        may_have_same_claims = other.claims is None or other.declaration in lost_a_conflict
+        if may_have_moved or has_same_source or may_have_same_claims:
+            return other
     return None
 
 
@@ -49,7 +49,8 @@ def unproven_units(
 ) -> list[Claimant]:
     """Return the new units that may still turn out to use the resources of a unit that is about to be torn down.
 
-    A unit is new if it is not in `before`. A receipt or an established claim *proves* that it has other resources.
+    A unit is new if it is not in `before`. It is *proven* to be a separate unit once it `has_had_resources` of its own,
+    which means that it has a receipt, or a claim on a resource that has existed.
     """
     added = (unit for unit in declared if unit.declaration not in before and not leaving.is_same_unit(unit))
     # If the new unit is a script, it needs no such proof, because its claims are exact before it runs.

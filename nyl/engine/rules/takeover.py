@@ -1,18 +1,22 @@
-"""Import the results of dead runs into a new run.
+"""Import the results of dead runs into a new run. That import is called a *takeover*.
 
 Suppose that a run is killed after it has deployed `db`, and while it executes `app`. Its run ref has a checkpoint for
 `db`, and only a start record for `app`. The next run imports the receipt of `db`, and marks `app` as uncertain.
 
 An *entry* is what one dead run has recorded for one unit. It is *outdated* if the unit's state changed after that run
-read it. `Takeover.import_result` gets the *fate* of a unit's newest entry from `decide_import`, and acts on it:
+read it, and *superseded* if the unit's inputs have changed. A --local run deploys from one clone without the remote's
+lease, so its entry can also contradict a result on the remote. That is a *local conflict*.
 
-    Entry         Fate        Meaning                                       Documents to store
-    up to date    UNCERTAIN   The unit's effects are unknown.               its desired document, and a condition
-    up to date    DROPPED     The result is obsolete, and had no effects.   none, unless the run created the unit
-    up to date    any other   A success, a failure or a removal.            its desired document and its checkpoint
-    outdated      DROPPED     The state has a newer result.                 none
-    outdated      LATE        The state has marked the unit uncertain.      none; `nyl recover --accept` can adopt it
-    outdated      UNCERTAIN   A --local result contradicts the remote's.    the remote's documents, and a condition
+`Takeover.import_result` gets the *fate* of a unit's newest entry from `decide_import`, and acts on it:
+
+    Outdated   Fate                 Meaning                                 Documents to store
+    no         IMPORTED, REMOVED    A success, or a finished teardown.      its desired document and its checkpoint
+    no         UNCERTAIN            The unit's effects are unknown.         its desired document, and a condition
+    no         DROPPED              It had no effects, and is not needed.   none, unless the run created the unit
+    no         any other            A failure, or an unfinished teardown.   its desired document and its checkpoint
+    yes        DROPPED              The state has a newer result.           none
+    yes        LATE                 The state has the unit as uncertain.    none; `nyl recover --accept` can adopt it
+    yes        UNCERTAIN            A local conflict.                       the remote's documents, and a condition
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -44,12 +48,11 @@ class Takeover(Struct, dict=True):
 
     environment: str = ""
     at: Instant | None = None
-    runs: Mapping[str, RunRef] = {}
-    """The dead runs."""
+    runs: Mapping[str, RunRef] = {}  # the dead runs
     breaks: tuple[Break, ...] = ()
     """The records of operators who broke a run's lease."""
     newer: Mapping[str, frozenset[str]] = {}
-    """Dead run -> the units that have a newer change in the state, so that the run's entries are outdated."""
+    """For each dead run, the units whose entries are outdated."""
 
     # `import_result` fills in the remaining fields.
     imported: set[str] = field(default_factory=set)
@@ -139,7 +142,7 @@ class Takeover(Struct, dict=True):
                 self.incomplete[unit] = entry.checkpoint.incomplete
             if entry.checkpoint is not None and entry.checkpoint.confirmed:
                 self.confirmed[unit] = entry.checkpoint.confirmed
-        if decision.superseded:  # The unit's inputs have changed since the dead run.
+        if decision.superseded:
             self.warnings.append(superseded_warning(self.environment, entry, decision))
         if fate is ImportOutcome.LATE:
             self.warnings.append(late_warning(self.environment, entry))
@@ -160,6 +163,7 @@ class Takeover(Struct, dict=True):
             # If the dead run created the unit, import its document anyway, so that the unit keeps its uid.
             is_new = stored is None or stored.unit.uid is None
             return ImportedDocuments(document) if is_new and document is not None else None
+        # If the dead run recorded an uncertain condition itself, its checkpoint is used. Otherwise, create a condition.
         if decision.needs_uncertain_condition:
             if document is not None:
                 document = _with_attempts_since_stored_receipt(document, stored, observed)
@@ -192,7 +196,7 @@ class Takeover(Struct, dict=True):
         )
         # Keep the stored receipt and claims, because the resources that they describe may still exist.
         receipt = observed.receipt if observed else None
-        teardown_progress = entry.wait or (observed.teardown if observed else None)
+        teardown_progress = entry.wait or (observed.teardown if observed else None)  # how far a teardown had come
         claims = observed.claims if observed else {}
         last_exec = repair_of(observed)  # the record that `nyl exec` has changed the unit since its receipt
         return Checkpoint(ObservedUnit(document.unit, receipt, condition, teardown_progress, last_exec, claims=claims))
@@ -237,11 +241,10 @@ def _entry_to_import(
 def _with_attempts_since_stored_receipt(
     document: DesiredUnit, stored: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DesiredUnit:
-    """Return `document` with `attempts` that refer to the receipt in the state.
+    """Return `document` with `attempts`, the record of the unsuccessful executions since a receipt, corrected.
 
-    `attempts` describes the unsuccessful executions since one particular receipt, and is ignored (*void*) with any
-    other. Suppose that the state has the receipt of v1, dead run A deployed v2, and dead run B was interrupted at v3.
-    B's document says "attempted since v2". The unit keeps the receipt of v1, so it must say "attempted since v1".
+    If an earlier dead run wrote that receipt, the state lacks it, and nyl would ignore the attempts as *void*. The unit
+    keeps its stored receipt, so the attempts are counted from that receipt instead.
     """
     return with_attempts(document, stored, observed) if has_void_attempts(document, observed) else document
 
