@@ -1,12 +1,14 @@
 """Explain why `nyl promote` refuses a version, and what the user can do about it.
 
-Suppose that a PromotionPath (`search.path`) leads from the *source* dev to prod, which stores a *record* of each
-promotion. A version of dev *qualifies* if it has the required *evidence*, which is attestations and soak time, and no
-*rejection*, which is a failed test or a rollback from it. If dev's newest version has failed `qa`, `unqualified_error`
-reports that, and suggests repeating the test. A request is *automatic* if the user has named no version.
+Suppose that dev's newest version has failed the test `qa`, and a user promotes it to prod. `unqualified_error` reports
+the failed test, and suggests repeating it.
 
-`search.histories` reads the project and past promotions. If it is None, the advice that needs it is left out.
-A `Phrase` has one wording for terminals, and another for GitHub workflows.
+The facts come from a `Search`. `search.path` is the PromotionPath, the resource that connects the *source* dev to prod.
+`search.request` has the command's options, and is *automatic* if it names no version. `search.histories` reads the
+project and the *records* of past promotions. If it is None, the advice that needs it is left out.
+
+A version *qualifies* if it has no *rejection*, which is a failed test or prod's rollback from that version. It also
+needs the *evidence* that the path requires: soak time and, at the level `attested` but not `published`, attestations.
 """
 
 from collections.abc import Iterable, Sequence
@@ -35,6 +37,7 @@ def unqualified_error(search: Search) -> NylError:
     else:
         code = Code.PROMOTE_NO_EVIDENCE
         message, fix = _no_candidate(search, choose_another)
+    # If dev has no current version, an automatic request should wait for one, so that advice replaces `fix`.
     is_source_unsettled = not search.request.names_version and search.source_versions.current is None
     if is_source_unsettled:
         settle = Sentence("run ", command("reconcile", source), " until all units are current, then promote again")
@@ -52,8 +55,8 @@ def _no_candidate(search: Search, choose_another: str) -> tuple[str, str]:
         return f"Environment {source} has no completely deployed version{newer}.", choose_another
     message = f"Environment {source} has no completely deployed version of source commit {request.revision}."
     pass_to_option = ", and pass its source commit to --revision or the first column to --state-revision"
-    in_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
-    fix = Sentence(Phrase(Sentence(choose_another, pass_to_option), in_workflow=in_workflow))
+    fix_in_github_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
+    fix = Sentence(Phrase(Sentence(choose_another, pass_to_option), in_workflow=fix_in_github_workflow))
     if search.histories and (how_to_record := unrecorded_commit_fix(search.histories.workspace.worktree, source)):
         return message, Sentence(how_to_record, "; otherwise, ", fix)
     return message, fix
@@ -69,21 +72,21 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
         fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", promote_by_name)
         return Code.PROMOTE_ROLLBACK, fix
     source_has_moved_on = version.ended_at is not None  # The source has changed or drifted since this version.
-    if rejections := search.blocking(search.rejections(version)):  # those that the request has not overridden yet
+    if rejections := search.blocking(search.rejections(version)):  # The request does not override these.
         failed_in_source = all(isinstance(one, FailedAttestation) and one.environment == source for one in rejections)
         can_retest = failed_in_source and not source_has_moved_on
         first_fix = retest_fix(source, version, rejections) if can_retest else choose_another
         return _rejection_code(rejections), Sentence(first_fix, "; ", _override_fix(search, commit))
     evidence_level = search.requirements.level
-    if evidence_level is EvidenceLevel.ATTESTED and not version.declared:  # Its commit declares no attestations.
+    if evidence_level is EvidenceLevel.ATTESTED and not version.declared:  # The version declares no attestations.
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
     elif source_has_moved_on:
         waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
         # The workflow `nyl-promote` has no input that waives evidence.
         fix = choose_another if is_automatic else Sentence(choose_another, Phrase(waive, in_workflow=""))
-    elif missing_evidence(version, Requirements(evidence_level, soak_time=None), search.now):  # lacks attestations
+    elif missing_evidence(version, Requirements(evidence_level, soak_time=None), search.now):  # A test is pending.
         fix = Sentence(retest_fix(source, version, rejections=()), ", or ", choose_another)
-    elif is_automatic and search.undone_message(version):  # The source has since reverted the version.
+    elif is_automatic and search.undone_message(version):  # dev has since reverted the version's changes.
         fix = Sentence(f"wait for a newer version in {source}, or run ", promote_by_name)
     elif version.soaked_until(search.now) < search.now:  # The soak time stops while a run is unfinished.
         fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose_another)
@@ -131,9 +134,9 @@ def rejection_notice(search: Search, record: PromotionRecord, severity: Severity
     reasons = enumerated(describe_rejection(each, path.from_environment, commit) for each in rejections)
     message = f"Commit {commit[:12]} is promoted to {path.to_environment}, but has since been rejected: {reasons}."
     fix = "promote a corrected version"
-    # If the target received v1 before the rejected v2, suggest promoting v1 again, which withdraws v2.
-    records = search.histories.records_to_restore(path)
-    if older := next((each for each in records if search.goes_back(each.source_commit)), None):
+    # If an earlier promotion has an older commit than the rejected one, suggest promoting that commit again.
+    past_promotions = search.histories.records_to_restore(path)
+    if older := next((each for each in past_promotions if search.goes_back(each.source_commit)), None):
         withdraw = command("promote", path=path.name, revision=older.source_commit[:12], reason="TEXT")
         fix = Sentence("withdraw it with ", withdraw)
     fix = Sentence(fix, "; ", _override_fix(search, commit))

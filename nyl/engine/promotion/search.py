@@ -4,14 +4,14 @@ Suppose that a PromotionPath (`path`) leads from dev to prod. prod stores a *rec
 v1 and then v2, and dev has since deployed v3:
 
     nyl promote                 `find` returns dev's newest version that *qualifies*, here v3.
-    nyl promote --revision v1   This is a rollback. `restored` returns the record of v1, which the rollback repeats.
+    nyl promote --revision v1   This is a rollback. `restored` returns the record of v1, which the rollback copies.
 
-v3 qualifies unless it has one of these `obstacles`:
+The first request is *automatic*, because it names no version. v3 qualifies unless it has one of these `obstacles`:
 
 * It *goes back*: its commit is older than that of v2.
 * It is *rejected*: it has failed a test in dev or in an environment before dev, or prod has rolled back from it.
 * It lacks the *evidence* that the path requires: attestations and soak time.
-* It is *undone*: dev has since returned to an older commit, or reverted one of the changes of v3.
+* It is *undone*: dev has since returned to an older commit, or reverted a change of v3.
 
 A `SettledVersion` is one deployment in dev. Its ID is `desired_commit`, a commit of dev's state, which a record stores
 in `record.state`. A `Version` is only a source commit with the promoted values, so several deployments can share one.
@@ -103,12 +103,12 @@ class Search(Struct, frozen=True, dict=True):
 
     @property
     def path_record(self) -> PromotionRecord | None:
-        """The newest record that is stored under the path's name."""
+        """The record that a promotion replaces: the newest under the path's present name. None just after a rename."""
         return self.records.get(self.path.name)
 
     @property
     def last_promotion(self) -> PromotionRecord | None:
-        """The same as `path_record`. If a renamed path has no record yet, this is the record under its old name."""
+        """The record of the target's present version, v2, even if it is stored under the path's old name."""
         of_removed_paths = (record for name, record in self.records.items() if name not in self.declared_paths)
         return self.path_record or next(iter(records_of(self.path, of_removed_paths, self.declared_paths)), None)
 
@@ -116,7 +116,7 @@ class Search(Struct, frozen=True, dict=True):
     def requirements(self) -> Requirements:
         """The evidence that a version needs."""
         if self.request.waives_evidence:
-            return Requirements(EvidenceLevel.PUBLISHED, None, self.request.ignored)  # Receipts are enough.
+            return Requirements(EvidenceLevel.PUBLISHED, None, self.request.ignored)  # PUBLISHED needs no attestations.
         return Requirements(self.path.evidence, self.path.required_soak_time, self.request.ignored)
 
     @property
@@ -126,13 +126,13 @@ class Search(Struct, frozen=True, dict=True):
 
     @cached_property
     def restored(self) -> PromotionRecord | None:
-        """The earlier record that a rollback returns to, such as that of v1. None for any other request."""
+        """The record that a rollback returns to, or None if the request names no older version that prod has had."""
         last_promotion = self.last_promotion
         if not (self.request.names_version and last_promotion and self.histories):
             return None
         if last_promotion.rollback and self.request.selects(last_promotion):
             return last_promotion  # The request repeats the last rollback.
-        # If Git ancestry shows that the named commit is not older, skip the slow search through past records.
+        # If Git ancestry shows that the named commit is not older, this is no rollback, so skip the slow search.
         if (named := self.newest_candidate) and self._is_older_by_ancestry(named.settled.source_commit) is False:
             return None
         record = self._requested_record(self.histories)
@@ -142,14 +142,14 @@ class Search(Struct, frozen=True, dict=True):
 
     def _requested_record(self, histories: Stages) -> PromotionRecord | None:
         """Return the record with which the target received the requested version, if it ever did."""
-        under_other_name = None
+        of_removed_path = None
         for record in filter(self.request.selects, histories.records_to_restore(self.path)):
             if record.path == self.path.name:
                 return record
-            # This record's path is no longer declared. That may be an old name of `self.path`, but also a separate path
-            # with other values. So use the record only if there is none under the present name.
-            under_other_name = under_other_name or record
-        return under_other_name
+            # The record's path is no longer declared. It may be `self.path` under an old name, or a separate path with
+            # other values. So prefer a record under the present name.
+            of_removed_path = of_removed_path or record
+        return of_removed_path
 
     def version_of(self, record: PromotionRecord) -> SettledVersion | None:
         """Return the version that a record promoted, or None if the source's history no longer has it."""
@@ -163,24 +163,25 @@ class Search(Struct, frozen=True, dict=True):
         return next((each for each in self._candidates() if self.is_promoted(each) or not self.obstacles(each)), None)
 
     def is_promoted(self, version: SettledVersion) -> bool:
-        """Return whether promoting a version would not change the record."""
+        """Return whether `path_record` has a version, with the values that the path selects now."""
         return _is_recorded(self.path_record, self.path, version)
 
     def obstacles(self, version: SettledVersion) -> tuple[str, ...]:
-        """Return why a version does not qualify. Going back and being undone count only if no version is named."""
+        """Return why a version does not qualify. Going back and being undone count only in an automatic request."""
         commit = version.settled.source_commit
         source = self.path.from_environment
         is_automatic = not self.request.names_version
-        # A source that deploys an older commit again must not roll the target back.
+        # If dev has deployed an older commit again, refuse it, because only a person may roll prod back.
         if is_automatic and self.last_promotion and self.goes_back(commit):
             return (
                 f"it would move {self.path.to_environment} back from commit {self.last_promotion.source_commit[:12]}",
             )
         reasons = [describe_rejection(each, source, commit) for each in self.blocking(self.rejections(version))]
-        # `reasons` already covers failed attestations, so make `missing_evidence` ignore them.
-        covered = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
+        # `reasons` has the failed attestations, except those that the request overrides. `missing_evidence` must
+        # report neither group, so tell it to ignore all failures.
+        all_failures = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
         drifts = version.drifts if self.requirements.soak_time else ()  # Drift matters only for the soak time.
-        reasons += missing_evidence(version, replace(self.requirements, ignored=covered), self.now, drifts)
+        reasons += missing_evidence(version, replace(self.requirements, ignored=all_failures), self.now, drifts)
         if not reasons and is_automatic and self.undone_message(version):
             return (f"{source} has since undone it",)
         return tuple(reasons)
@@ -189,8 +190,8 @@ class Search(Struct, frozen=True, dict=True):
         """Return the rejections of a record's version since it was promoted."""
         version = self.version_of(record)
         found = self.histories.rejections(self.path, Version.of(record), version, record) if self.histories else ()
-        # Skip a rejection that the promotion has overridden. An unreadable environment (`UnreadableStage`) normally
-        # rejects a version too. Skip it here, because an outage must not prevent a rollback to an earlier promotion.
+        # Skip the rejections that the promotion has overridden. Also skip `UnreadableStage`, which rejects a version
+        # if an environment cannot be read, because an outage must not prevent a rollback.
         return tuple(each for each in found if not (isinstance(each, UnreadableStage) or is_overridden(each, record)))
 
     def rejections(self, version: SettledVersion) -> tuple[Rejection, ...]:
@@ -198,8 +199,8 @@ class Search(Struct, frozen=True, dict=True):
         commit = version.settled.source_commit
         commit_and_values = Version(commit, serialized_values(available_values(self.path, version)))
         from_history = self.histories.rejections(self.path, commit_and_values, version) if self.histories else ()
-        # The history is searched by source commit. That misses this version's `fail` if another deployment of the
-        # commit has passed since, or if the `fail` was recorded for another commit. So add the version's own results.
+        # The history is searched by source commit. That search misses this version's failed test if another deployment
+        # of the commit has passed since, or if the test was recorded for another commit. So add those failures.
         source = self.path.from_environment
         already_found = {
             (each.scope, each.name)
@@ -228,7 +229,8 @@ class Search(Struct, frozen=True, dict=True):
     def goes_back(self, commit: str, version: SettledVersion | None = None) -> bool:
         """Return whether a commit is older than that of the last promotion.
 
-        If Git ancestry cannot decide, as after a hotfix, `version` is older if dev deployed it before the promoted one.
+        Git ancestry may not decide, as after a hotfix. The result is then False, unless the caller passes the commit's
+        `version`, and dev deployed that version before the promoted one.
         """
         is_older = self._is_older_by_ancestry(commit)
         if is_older is not None:
@@ -267,7 +269,7 @@ class Search(Struct, frozen=True, dict=True):
             )
         else:
             for version in self._recent():
-                # If dev has moved on from v2, skip v2, so that the command fails if v3 does not qualify.
+                # If dev has moved on from v2, skip v2, so that an unqualified v3 is an error instead of "no change".
                 was_promoted = record is not None and record.state.desired_commit == version.desired_commit
                 if not was_promoted or version is self.source_versions.current:
                     yield version
@@ -286,7 +288,6 @@ def _settled_before(version: SettledVersion, other: SettledVersion) -> bool:
 
 
 def _is_recorded(record: PromotionRecord | None, path: PromotionPath, version: SettledVersion) -> bool:
-    """Return whether a record has this version, with the values that the path selects now."""
     if record is None or record.state.desired_commit != version.desired_commit:
         return False
     return serialized_values(available_values(path, version)) == serialized_values(record.values)

@@ -1,8 +1,11 @@
 """Collect what a run did with the units that leave its environment, or that a person tears down.
 
-Suppose that a commit removes `db`. The run marks `db` as leaving, makes the *decision* to tear it down, and runs the
-teardown. The state then has no document of `db`, but the run's report and its transition commit must still describe it.
-`Deletions` keeps the results of those three steps. A plan and `nyl status` get their `Deletions` from a dry run.
+Suppose that a commit removes `db`. After the teardown, nyl's state has no document of `db`, but the run must still
+report it. `Deletions` therefore has a field for each of the run's steps. A plan and `nyl status` get it from a dry run.
+
+1. `settlement`: the run marks `db` as leaving. If `db` is *undeployed* (its `uid` is None), the run drops it instead.
+2. `record`: the run copies the unit's documents, and makes the *decision* to tear it down, retain it or release it.
+3. `outcome`: the run executes the teardown.
 """
 
 from collections.abc import Iterator, Mapping
@@ -31,11 +34,9 @@ class Deletions(Struct, frozen=True, dict=True):
     ledger: Ledger
     """The state before the run (`snapshot`), the run's changes (`desired`), and those of dead runs (`takeover`)."""
     settlement: LifecycleChanges = field(default_factory=lambda: LifecycleChanges({}))
-    """Step 1: the units that left or returned, with their earlier desired documents. `owned` has the selected units."""
+    """The units that left or returned. `settlement.owned` maps each selected unit to its `(api_version, kind)`."""
     record: TeardownRecord = field(default_factory=TeardownRecord)
-    """Step 2: the decisions to tear down, retain or release the leaving units, with copies of their documents."""
     outcome: RunOutcome = field(default_factory=RunOutcome)
-    """Step 3: the results of the teardowns that ran."""
     before: Mapping[str, ObservedUnit] = {}
     """The observed documents before the run."""
     source_commit: str = ""
@@ -47,17 +48,16 @@ class Deletions(Struct, frozen=True, dict=True):
                 yield name
 
     def tombstones_and_holds(self) -> Iterator[tuple[str, DesiredUnit]]:
-        """Yield the units that stay in the state without a decision: tombstones, and held units without resources."""
+        """Yield the unselected units that stay in the state without a decision: tombstones and undeployed held ones."""
         for name, document in sorted(self.ledger.recorded.items()):
             if name in self.record.decisions or self.is_selected(name):
                 continue
-            # A unit without a uid has never run, or was torn down.
             is_held_and_undeployed = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
             if is_held_and_undeployed or is_tombstone(document):
                 yield name, document
 
     def left_undeployed(self) -> tuple[str, ...]:
-        """Return the units that left while they were not deployed. Their documents are deleted without a decision."""
+        """Return the undeployed units that left and are not held. The run deletes their documents in step 1."""
         return tuple(name for name in self.settlement.having(LifecycleChange.DROPPED) if not self.is_selected(name))
 
     def released_tombstones(self) -> tuple[str, ...]:
@@ -73,7 +73,7 @@ class Deletions(Struct, frozen=True, dict=True):
         return name in self.settlement.moves  # `moves` has the lifecycle changes of step 1.
 
     def never_ran(self, name: str) -> bool:
-        """Return whether a unit's documents were deleted without a teardown, because the unit never ran."""
+        """Return whether step 2 skipped a teardown, because the unit was recorded with a uid but never started."""
         return name in self.record.never_ran
 
     def is_torn_down_although_declared(self, name: str) -> bool:
@@ -102,17 +102,17 @@ class Deletions(Struct, frozen=True, dict=True):
         declared_kind = self.settlement.owned.get(name)
         if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
             return document
-        # The unit was removed or changed its kind. Return a copy whose description is like "a deletion is pending".
+        # The unit was removed or changed its kind. Record that in a copy, from which `describe_held_unit` reads it.
         return with_pending(document, HeldDeclaration(self.source_commit, declared_kind, key=None))
 
     def kind_of(self, name: str) -> str:
-        """Return a unit's kind, even if the run has deleted its documents."""
-        before_leaving = self.settlement.before.get(name)
-        document = self.ledger.desired_of(name) or before_leaving or self.ledger.snapshot.desired.get(name)
+        """Return a unit's kind. If the run deleted its desired document, use the one from before step 1 or the run."""
+        before_step_1 = self.settlement.before.get(name)
+        document = self.ledger.desired_of(name) or before_step_1 or self.ledger.snapshot.desired.get(name)
         return document.unit.kind if document else ""
 
     def observed_of(self, name: str) -> ObservedUnit | None:
-        """Return a unit's observed document, or its last one if the run removed it."""
+        """Return a unit's observed document. If the run deleted it, use the copy from step 2 or from before the run."""
         return self.ledger.observed_of(name) or self.record.observed.get(name) or self.before.get(name)
 
     def run_of(self, name: str) -> str | None:
@@ -155,12 +155,12 @@ class Deletions(Struct, frozen=True, dict=True):
         """The units that this run spares, and their remaining resources.
 
         A hotfix that branched off before `db` was added lacks `db`, but has not removed it. The run therefore *spares*
-        `db`: it makes it a tombstone instead of tearing it down.
+        `db`, which means that `db` becomes a tombstone instead of being torn down.
         """
-        stored = self.ledger.snapshot.desired
+        desired_before_run = self.ledger.snapshot.desired
         spared: dict[str, object] = {}
         for name, document in self.ledger.desired.items():
-            was_tombstone = name in stored and is_tombstone(stored[name])
+            was_tombstone = name in desired_before_run and is_tombstone(desired_before_run[name])
             if spared_since(document) and not was_tombstone:
                 spared[name] = remaining_resources(document, self.observed_of(name))
         return spared

@@ -1,17 +1,16 @@
 """Find the unreadable files that may hide a unit which seems to be deleted, deselected or disabled.
 
-    Commit A  declares `db` in `db.yaml`
-    Commit B  deletes `db.yaml`, and adds an encrypted `units.yaml`
-    Commit C  is the current commit, whose files are searched
+    The declaring commit   has `db` in `db.yaml`
+    The removing commit    deletes `db.yaml`, and adds an encrypted `units.yaml`
+    The current commit     is the one whose files are searched
 
-In this example, nyl no longer finds `db`, but must not tear it down, because `units.yaml` may declare it. `find` yields
-such files. It also yields those that may hide a *group*, an EnvironmentGroup that selects or enables the unit.
+nyl no longer finds `db`, but must not tear it down, because `units.yaml` may declare it. `find` yields such files. It
+also yields the files that may hide a *group*, an EnvironmentGroup that selects or enables the unit.
 
-An unreadable file is *skipped* as invalid, *encoded* by encryption or a Git filter, or a *link* (symlink or submodule).
-Most projects have unrelated secrets, so only some encoded files are *suspects* since A: those that are new, or have
-grown by enough to contain a declaration. A changed file that a Git filter decodes is a suspect if it mentions `db`.
-
-A `Lineage` is the unit's history. Here, its `newest` declarations are `{A: declaration}`, and `removals` has `(A, B)`.
+nyl does not load a file that is *skipped* as invalid, *encoded* by encryption or a Git filter, or behind a *link* (a
+symlink or submodule). Most projects have unrelated secrets, so only some encoded files are *suspects* since an earlier
+commit: those that are new, or have grown by enough to contain a declaration. If the checkout has a changed file in
+decoded form, nyl still does not load that file, but treats it as a suspect only if it mentions `db`.
 """
 
 import posixpath
@@ -52,7 +51,7 @@ class UnreadableFiles:
 
     def find(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the unreadable files that may explain why a unit seems to be deleted, deselected or disabled."""
-        declaration = lineage.newest.get(self._commit)
+        declaration = lineage.newest.get(self._commit)  # `newest` has the last declaration of each branch, by commit.
         if declaration is None:  # The commit seems to have deleted the unit.
             yield from self._unreadable_declarations(document, lineage)
             yield from self._files_hiding_groups(document)
@@ -73,24 +72,24 @@ class UnreadableFiles:
             if self._may_declare(skipped, unit):
                 yield skipped
         if lineage.newest:
-            yield from self._last_files_and_destinations(unit, lineage)
+            yield from self._former_and_new_files(unit, lineage)
         else:
             yield from self._possible_files_without_history(document)
         yield from self._current_files.decoded_files_mentioning(unit.kind, unit.name)
 
-    def _last_files_and_destinations(self, unit: UnitIdentity, lineage: Lineage) -> Iterator[Unreadable]:
+    def _former_and_new_files(self, unit: UnitIdentity, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the unreadable files that last declared a unit, and those that its declaration may have moved into."""
         for commit, declaration in lineage.newest.items():
             yield from self._if_unreadable(declaration.file, before=self._files_at(commit))
         for declaring_commit, removing_commit in lineage.removals:
             last = lineage.newest[declaring_commit]
             before = self._files_at(declaring_commit)
-            yield from self._encoded_at_removal(unit, last, before, after=self._files_at(removing_commit))
-            yield from self._encoded_under_same_name(unit, last)
-            yield from self._linked_destinations(unit, last, before)
+            yield from self._suspects_at_removal(unit, last, before, after=self._files_at(removing_commit))
+            yield from self._suspects_with_same_name(unit, last)
+            yield from self._links_hiding_unit(unit, last, before)
 
     def _possible_files_without_history(self, document: DesiredUnit) -> Iterator[Unreadable]:
-        """Yield the files that may declare a unit if no ancestor of C does, as after a rollback or a force push."""
+        """Yield the files that may declare a unit which the history lacks, as after a rollback or a force push."""
         unit = document.unit
         recorded_commit = document.source_commit  # the commit that last changed this unit in nyl's state
         declaration = self._recorded_declaration(document)
@@ -102,24 +101,24 @@ class UnreadableFiles:
                 if declares or declares is None:  # None if the link's content is unavailable
                     yield link
             return
-        # Treat the recorded commit as A, and the current commit as B. In a rollback, the current commit is the older of
-        # the two, so there is no removal in which the declaration could have moved.
+        # Treat the recorded commit as the declaring commit, and the current one as the removing commit. In a rollback,
+        # the current commit is the older of the two, so there is no removal in which the declaration could have moved.
         is_rollback = self._history.merge_base(recorded_commit, self._commit) == self._commit
         removals = () if is_rollback else ((recorded_commit, self._commit),)
-        yield from self._last_files_and_destinations(unit, Lineage({recorded_commit: declaration}, removals))
+        yield from self._former_and_new_files(unit, Lineage({recorded_commit: declaration}, removals))
 
-    def _encoded_at_removal(
+    def _suspects_at_removal(
         self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
     ) -> Iterator[Unreadable]:
-        """Yield the encoded files that a declaration may have moved into between A (`before`) and B (`after`)."""
-        # If B has no suspects, B really removed `db`. A secret that was added later must not stop the teardown.
+        """Yield the suspects since the declaring commit (`before`), if the removing commit (`after`) had any."""
+        # If the removing commit had no suspects, it really removed `db`. A later secret must not stop the teardown.
         if not any(after.suspects_since(before, unit.kind, last.name)):
             return
-        # C may have renamed, decoded or deleted `units.yaml`, so report the suspects of C instead of those of B.
+        # `units.yaml` may have been renamed, decoded or deleted since, so report the suspects of the current commit.
         yield from self._current_files.suspects_since(before, unit.kind, last.name)
 
-    def _encoded_under_same_name(self, unit: UnitIdentity, last: Declaration) -> Iterator[Unreadable]:
-        """Yield the suspects since the last reconcile that are named `db.yaml`, as when C restores it encrypted."""
+    def _suspects_with_same_name(self, unit: UnitIdentity, last: Declaration) -> Iterator[Unreadable]:
+        """Yield the suspects since the last reconcile that are named `db.yaml`, which may be restored but encrypted."""
         files_with_same_name = self._current_files.namesakes(last.file)  # encoded files, in any directory
         if not files_with_same_name:
             return
@@ -129,14 +128,13 @@ class UnreadableFiles:
             if encoded.location.file in files_with_same_name:
                 yield encoded
 
-    def _linked_destinations(self, unit: UnitIdentity, last: Declaration, before: CommitFiles) -> Iterator[Unreadable]:
-        """Yield the links that a declaration may have moved behind since `before`."""
+    def _links_hiding_unit(self, unit: UnitIdentity, last: Declaration, declaring: CommitFiles) -> Iterator[Unreadable]:
         for link in self._current_files.links:
             declares = self._link_declares(link, unit)
             if declares is None:  # the link's content is unavailable
-                is_possible = self._may_replace_file(link, last.file, before)
+                is_possible = self._may_replace_file(link, last.file, declaring)
             else:
-                is_possible = declares and self._may_have_changed(link, before)
+                is_possible = declares and self._may_have_changed(link, declaring)
             if is_possible:
                 yield link
 
@@ -152,7 +150,6 @@ class UnreadableFiles:
         return is_named_like_resource_file or is_directory_gone
 
     def _may_have_changed(self, link: Unreadable, before: CommitFiles) -> bool:
-        """Return whether the content behind a link may differ from that in `before`."""
         # Git stores only a symlink's target path, which does not show whether the target's content has changed.
         if link.cause is UnreadableCause.SYMLINK:
             return True
@@ -186,10 +183,10 @@ class UnreadableFiles:
             if commit is not None and self._history.has_commit(commit):
                 yield from self._files_hiding_groups_of(self._files_at(commit))
 
-    def _files_hiding_groups_of(self, before: CommitFiles) -> Iterator[Unreadable]:
-        """Yield the files that may still declare a group which applied to the environment in `before`."""
-        environment = before.project.environments.get(self._environment.name, self._environment)
-        for name, group in before.project.groups.items():
+    def _files_hiding_groups_of(self, earlier: CommitFiles) -> Iterator[Unreadable]:
+        """Yield the files that may still declare a group which applied to the environment in the `earlier` commit."""
+        environment = earlier.project.environments.get(self._environment.name, self._environment)
+        for name, group in earlier.project.groups.items():
             has_applied = group.match_labels.items() <= environment.labels.items()
             is_still_readable = name in self._current_files.project.groups
             if is_still_readable or not has_applied:
@@ -197,12 +194,12 @@ class UnreadableFiles:
             for skipped in self._skipped_groups():
                 if name in skipped.names:
                     yield skipped
-            yield from self._if_unreadable(group.location.file, before)
+            yield from self._if_unreadable(group.location.file, earlier)
             yield from self._current_files.decoded_files_mentioning(_GROUP, name)
-            # The group may have moved into a suspect. Search for suspects only since the last reconcile. The unit's
-            # recorded commit can be much older, and every secret that was added since would stop the teardown.
-            if before.commit == self._deployed:
-                yield from self._current_files.suspects_since(before, _GROUP, name)
+            # The group may also have moved into a suspect. Search for suspects only since the last reconcile, because
+            # the unit's recorded commit can be so old that many unrelated secrets would stop the teardown.
+            if earlier.commit == self._deployed:
+                yield from self._current_files.suspects_since(earlier, _GROUP, name)
 
     def _if_unreadable(self, file: str, before: CommitFiles) -> Iterator[Unreadable]:
         """Yield a file that had a declaration in `before`, if the file has become invalid, encoded or a link since."""

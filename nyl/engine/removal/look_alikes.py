@@ -5,7 +5,7 @@ Suppose that a commit renames `db` to `database` without `movedFrom`. Tearing do
 
 | The declared unit | Does it stop the teardown (`shares_resources`)? |
 | --- | --- |
-| Is the *successor*: the match that an earlier run stored in the `deletion` of `db` | Yes |
+| Is the *successor*: the match that an earlier run stored when it marked `db` as being deleted | Yes |
 | Has a `movedFrom` that matches no record, and the Git history is unavailable | Yes, as it may be `db` renamed twice |
 | Has an equal spec | Yes, unless the spec reads `NYL_UNIT` |
 | Differs in one field, and is not a script | No, so it only causes a warning |
@@ -33,12 +33,12 @@ _MIN_EQUAL_FIELDS = 2
 def find_look_alikes(
     units: Mapping[str, CheckedUnit], state: StateSnapshot, history: NamesInHistory | None = None
 ) -> dict[str, LookAlike]:
-    """Return the best match of each leaving unit that has one."""
+    """Return the best match of each leaving unit that has one. `state` must already have the renames applied."""
     leaving = []
     for name, document in state.desired.items():
         if name in units:
             continue
-        # Neither a tombstone nor a unit without an incarnation is torn down.
+        # Skip tombstones and undeployed units, which have no uid, because neither is torn down.
         if document.unit.uid and document.lifecycle is not LifecycleState.RETAINED:
             leaving.append(name)
     if not leaving:
@@ -97,12 +97,12 @@ class _LookAlikeSearch:
         return successor
 
     def _candidates(self, name: str, leaving: DesiredUnit) -> list[RenderedUnit]:
-        """Return the new units of the same kind, unless their claims show that they are separate."""
+        """Return the declared units of the same kind that may replace a leaving one. Normally, only new units do."""
         names: Set[str] = self._new
-        # A hold or a run with --unit delays marking a removed unit as deleting. Its successor may have run in the
-        # meantime, and is then no longer new.
-        left_without_deletion = leaving.deletion is None and name not in self._selected_at_last_run
-        if left_without_deletion:
+        # Suppose that an earlier run deployed `database` and no longer selected `db`. If `db` was held or that run had
+        # --unit, the run did not mark `db` or store its successor. `database` is no longer new, so try all units.
+        left_earlier_unmarked = leaving.deletion is None and name not in self._selected_at_last_run
+        if left_earlier_unmarked:
             names = self._units.keys()
         kind = (leaving.unit.api_version, leaving.unit.kind)
         candidates = []
@@ -116,9 +116,10 @@ class _LookAlikeSearch:
         """Return a candidate that may be the leaving unit after several renames, if the Git history is unavailable.
 
         Suppose that `db` became `store` and then `database`, and the environment deployed neither commit. `database`
-        has `movedFrom: store`, which matches no record. Only the history can show whether `store` was `db`. If it is
-        available, `rules.renames.find_renames` has already followed the renames.
+        has `movedFrom: store`, which matches no record. Only the history can show whether `store` was `db`. If the
+        history is available, nyl has already followed the renames, so no guess is needed.
         """
+        # A `movedFrom` that matches a record has renamed that record, so the state would have the unit's present name.
         unmatched = [unit for unit in candidates if unit.former_names and unit.name not in self._state.desired]
         if not unmatched:
             return None
@@ -162,11 +163,11 @@ def is_separate(leaving: DesiredUnit, other: RenderedUnit) -> bool:
 
 def _comparable(spec: Data, driver: Driver, new_or_leaving: Set[str]) -> Data:
     """Return the part of a spec that is included in the execution key, without the names of new or leaving units."""
-    return keyed_spec(driver, _without_producer_names(spec, new_or_leaving), ())
+    return keyed_spec(driver, _without_producer_names(spec, new_or_leaving), ())  # `()`: keep pinned source commits
 
 
 def _without_producer_names(value: Any, names: Set[str]) -> Any:
-    """Blank references to these units, which may have been renamed in the same commit."""
+    """Blank the references to the units in `names`, which may have been renamed in the same commit."""
     if isinstance(value, list | tuple):
         return [_without_producer_names(item, names) for item in value]
     if not isinstance(value, Mapping):
@@ -183,7 +184,7 @@ def _compare(before: Data, after: Data, rendered: RenderedUnit) -> LookAlike | N
         # Equal commands that read the unit's name work on separate resources.
         reads_name = "NYL_UNIT" in str(before)
         return LookAlike(rendered, shares_resources=not reads_name)
-    # One other field can make a script do something else entirely. `twins.py` compares their teardowns instead.
+    # A single differing field can make a script do something else entirely, so similar scripts do not count.
     if rendered.kind == SCRIPT_KIND:
         return None
     fields = before.keys() | after.keys()

@@ -9,6 +9,8 @@ Suppose that a commit removes `db`. A dry run makes a `TeardownDecision` for it,
 
 A tombstone needs no decision, nor does a unit that was removed while it was not deployed. Their rows come from
 `planned_without_decision`.
+
+A `Phrase` has separate wordings for JSON, people and workflows. `Sentence` and `Clauses` turn phrases into a string.
 """
 
 from collections.abc import Mapping
@@ -38,7 +40,7 @@ _ACTIONS_BY_STATUS = {
     TeardownStatus.FAILED: Action.BLOCKED,
     TeardownStatus.UNCERTAIN: Action.BLOCKED,
     TeardownStatus.HELD: Action.HELD,
-    # `nyl teardown --all` gives this status to a unit with Retain that uses other units, and keeps its resources.
+    # A retained `db` stays in the state, so that `nyl teardown --all` keeps its producer `net` too.
     TeardownStatus.PROTECTS_PRODUCERS: Action.RETAIN,
 }
 
@@ -46,7 +48,7 @@ _ACTIONS_BY_STATUS = {
 def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
     """Return the rows of the units with a teardown decision, in teardown order. `leaving` says why each has left."""
     rows = {name: _planned_deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
-    # `db` waits for its consumer `app` to go first. That is no stop if the same run deletes `app`.
+    # `db` waits until its consumer `app` is deleted. If the same run deletes `app`, that wait is not a stop.
     for name in teardown.queued_deletions(deletions.record.decisions) & rows.keys():
         if rows[name].cause is Cause.LEAVING_CONSUMER:
             rows[name] = replace(rows[name], stop=None)
@@ -106,8 +108,8 @@ def _planned_detail(deletions: Deletions, name: str, action: Action) -> str:
 
 def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
     """Describe the options that a teardown needs in order to start, as in "needs --allow-teardown", or return ''."""
-    # An UNREADY teardown would leave resources behind, and needs --allow-incomplete. With HAS_DEPENDENTS, a consumer
-    # of the unit stays, which may need --allow-dependents.
+    # Options can start a teardown that lacks at most an approval (READY_OR_UNAPPROVED), that would leave resources
+    # behind (UNREADY), or that has a remaining consumer (HAS_DEPENDENTS). They do not help with any other status.
     if decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY, TeardownStatus.HAS_DEPENDENTS):
         return ""
     # No option overrides a newer commit that may still need the unit.
@@ -129,7 +131,7 @@ def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> li
     options: list[str] = []
     if _is_used_only_in_own_environment(decision):
         options.append("--allow-dependents")
-    why_incomplete = document.readiness
+    why_incomplete = document.readiness  # the driver's reasons that a teardown would leave resources behind
     if why_incomplete and not is_in_progress(document):
         options.append("--allow-incomplete")
     return options
@@ -145,7 +147,7 @@ def _approve_options(document: DesiredUnit, observed: ObservedUnit | None) -> li
 
 
 def _because_clauses(decision: TeardownDecision, document: DesiredUnit) -> str:
-    """Return the clauses that follow the options, such as ", because it is used by app"."""
+    """Return the clauses that follow the options. If `app` uses the unit, `decision.reason` is "used by app"."""
     is_used = decision.status is TeardownStatus.HAS_DEPENDENTS
     is_used_only_here = _is_used_only_in_own_environment(decision)
     text = ""
@@ -153,7 +155,7 @@ def _because_clauses(decision: TeardownDecision, document: DesiredUnit) -> str:
         text += f", because it is {decision.reason}"
     if why_incomplete := document.readiness:
         text += f", because {'; '.join(why_incomplete)}"
-    if is_used and not is_used_only_here:
+    if is_used and not is_used_only_here:  # The plan does not suggest overriding a consumer in another environment.
         text += f"; starts once it is no longer {decision.reason}"
     return text
 

@@ -91,13 +91,13 @@ class RemovalEvidence:
 
         recorded_policy = policy_of(document.resolved_spec)
         newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
-        # If the unit has Retain on `feature` and Teardown on `main`, Retain wins. But if the unit already had Retain
-        # where the branches forked, `main` has dropped the Retain on purpose, and Teardown wins.
-        has_dropped_retain = partial(self._history.has_inherited_retain, unit)
+        # If the unit has Retain on `feature` and Teardown on `main`, Retain wins. The exception is a Retain that `main`
+        # inherited from before the fork. `main` has then replaced that Retain on purpose, so Teardown supersedes it.
+        has_inherited_retain = partial(self._history.has_inherited_retain, unit)
         policy = decide_policy(
             newest=newest_policies,
             recorded=[(document.source_commit, recorded_policy)],
-            teardown_supersedes=has_dropped_retain,
+            teardown_supersedes=has_inherited_retain,
         )
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN
@@ -126,37 +126,38 @@ class RemovalEvidence:
                     raise self._unreadable_error(unit.name, unreadable)
                 if declaration.policy is DeletionPolicy.RETAIN:
                     return True
-            # Also fail if a file that a Git filter encodes, as git-crypt does, mentions `old` and so may declare it.
+            # nyl does not load a file that a Git filter such as git-crypt stores. Fail if its text mentions `old`.
             filtered = next(self._files.decoded_files_mentioning(unit.kind, former_name), None)
             if filtered is not None:
                 raise self._unreadable_error(unit.name, filtered)
         return False
 
-    def _restored_declarations(self, document: DesiredUnit, name: str) -> Iterator[tuple[str, Declaration]]:
-        """Yield the last declarations of a unit's former `name` that follow a reverted rename, with their commits."""
-        under_former_name = replace(document.unit, name=name)
+    def _restored_declarations(self, document: DesiredUnit, former_name: str) -> Iterator[tuple[str, Declaration]]:
+        """Yield the last declarations of `old` that come from reverting its rename to `db`, with their commits."""
+        under_former_name = replace(document.unit, name=former_name)
         lineage = self._history.lineage(under_former_name, self._commit) or Lineage()
         for commit, declaration in lineage.newest.items():
-            # The search for `old` follows renames. If it ends in a commit that still has `db`, nothing was reverted.
-            has_followed_rename = declaration.name != name
-            if has_followed_rename and self._declares(commit, document.unit):
+            # The search follows renames. If it ends in a commit that still selects `db`, the rename was not reverted.
+            ends_at_other_name = declaration.name != former_name
+            if ends_at_other_name and self._selects(commit, document.unit):
                 continue
-            # If the deployed commit of `db` also has a unit with either name, the declaration is that other unit's.
-            if self._was_deployed_next_to(document, name) or self._was_deployed_next_to(document, declaration.name):
+            # If the commit that deployed `db` also has a unit with either name, that unit is separate from `db`.
+            if self._recorded_next_to(document, former_name) or self._recorded_next_to(document, declaration.name):
                 continue
-            # If the declaration is an ancestor of the deployed `db`, skip it, because the policy of `db` is newer.
+            # If `old` was last declared before the commit that deployed `db`, skip `old`, because its policy is older.
             if self._history.merge_base(document.source_commit, commit) == commit:
                 continue
             yield commit, declaration
 
-    def _was_deployed_next_to(self, document: DesiredUnit, name: str) -> bool:
+    def _recorded_next_to(self, document: DesiredUnit, name: str) -> bool:
         commit = document.source_commit
-        return self._history.has_commit(commit) and self._declares(commit, replace(document.unit, name=name))
+        return self._history.has_commit(commit) and self._selects(commit, replace(document.unit, name=name))
 
-    def _declares(self, commit: str, unit: UnitIdentity) -> bool:
+    def _selects(self, commit: str, unit: UnitIdentity) -> bool:
         return self._history.selected(unit, commit) is not None
 
     def _unreadable_error(self, unit: str, found: Unreadable) -> NylError:
+        # These defaults describe a skipped document that has another name than the unit, such as an invalid group.
         code = Code.KIND_UNKNOWN
         relation = "may depend on this document"
         fix = found.fix

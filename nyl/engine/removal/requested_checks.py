@@ -4,9 +4,10 @@ Suppose that `main` has just given `db` Retain, and a person runs `nyl teardown 
 must survive, although neither nyl's state nor the checkout has the Retain. A teardown deploys no commit, so nyl reads
 the source commit that a reconcile would use, and any newer tip of that commit's branch. There are three protections:
 
-* Retain stops `nyl teardown --all`.
-* A script's *twin* also stops that command if the twin stays. A twin is another script with the same resources.
-* A Terragrunt *exclusion*, such as an `exclude` block, stops any teardown.
+* `nyl teardown --all` keeps the resources of a unit with Retain.
+* That command also skips a script whose *twin* stays, for example because the twin is held or has Retain. A twin is
+  another script with the same resources.
+* A Terragrunt *exclusion*, such as an `exclude` block, stops any teardown of its unit.
 """
 
 from collections.abc import Collection
@@ -45,9 +46,10 @@ def record_protected_units(
 ) -> None:
     """Record the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
 
-    `override` is the value of --source. There are two results. `kinds.policies` gets each unit's deletion policy, which
-    then applies instead of the policy in nyl's state. `ledger.look_alikes` gets the twin of each protected script.
+    `override` is the value of --source. The function stores each unit's deletion policy in `kinds.policies`, where it
+    overrides the policy in nyl's state. It stores the twin of each protected script in `ledger.look_alikes`.
     """
+    # Skip the units without a teardown, and those whose policy is final, as when the teardown has started.
     documents = [each for each in ledger.recorded.values() if can_change_policy(each) and kinds.tears_down(each)]
     if not documents:
         return
@@ -77,7 +79,8 @@ def _retained_outside_source(
     """Return the units with a Retain that the source commit never had."""
     # 1. The checkout is ahead of the source commit, and has added the Retain.
     retained = set(retained_in_checkout(workspace, environment, source, documents))
-    # 2. A deployed hotfix branched off before `db` was added, so look for the Retain on every deployable branch.
+    # 2. `db` is a tombstone only because a deployed hotfix branched off before `db` was added. The hotfix does not
+    # show the policy of `db`, so look for a Retain on every deployable branch.
     missing_from_hotfix = [document.unit for document in documents if spared_since(document)]
     if not missing_from_hotfix:
         return retained
@@ -99,7 +102,6 @@ def _commits_for_teardown_all(
     follows_branch = source.is_deployable and not override
     if commits and follows_branch:
         commits += _newer_branch_tips(remote, environment, ledger, commits[0])
-
     deployed = deployed_commit(ledger)
     if not deployed or deployed == source.commit or not remote.has_commit(deployed):
         return commits
@@ -120,7 +122,7 @@ def commits_for_exclusions(workspace: Workspace, environment: Environment, ledge
         commits.append(head)
     if commits and source.is_deployable:
         # If the branch has newer tips, read only those, because their files are more recent. A promoted environment
-        # follows no branch, so it always keeps `commits`, including HEAD.
+        # has no such tips, so HEAD is never replaced.
         return _newer_branch_tips(remote, environment, ledger, commits[0]) or commits
     # The source commit is missing or not deployable, so the commit of the last reconcile counts too.
     return commits + _if_available(remote, deployed_commit(ledger))

@@ -1,10 +1,19 @@
 """Build the report rows of removed units, for a run (`run_rows`) and for `nyl status` (`status_rows`).
 
-Suppose that a commit removes `db`, and a run lacks --allow-teardown. The row of `db` has the verdict PENDING_TEARDOWN.
-Its `stop` explains why `db` waits, and `stop.lifted_by` has the options that a reconcile needs, here --allow-teardown.
+Suppose that a commit removes `db`. The run makes a *decision*, whose `TeardownStatus` says whether `db` is torn down,
+retained or released, or why it must wait. `deletions.record` has that decision and the unit's desired document. The
+row of `db` shows a *verdict*, which is a `Result` in a run and a `UnitState` in `nyl status`. A run has these cases:
 
-The facts come from `Deletions`. Its `record` has each removed unit's desired document and *decision*: whether the unit
-is torn down, retained or released, or why it waits. Its `outcome.ended` has the results of the teardowns that ran.
+    The removed unit                                  Decision    Verdict
+    had a teardown in this run                        yes         the teardown's result, such as REMOVED or FAILED
+    was recorded for a deployment that never started  yes         REMOVED
+    waits, or is retained or released in this run     yes         follows from the status, such as PENDING_TEARDOWN
+    was already recorded as not deployed              no          REMOVED, or HELD if the unit is held
+    is a tombstone                                    no          RETAINED, or RELEASED if another kind took its name
+    was torn down by a dead run                       no          REMOVED
+
+If `db` waits, its row also has a `Stop` with the reason. `stop.lifted_by` has the options with which a reconcile would
+continue, such as --allow-teardown.
 """
 
 import shlex
@@ -28,8 +37,8 @@ from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Removed
 
-# The verdict for each decision, if the run did not start the teardown. For other decisions, see `_unfinished_result`.
-# PROTECTS_PRODUCERS means that `nyl teardown --all` has kept a unit with Retain, and that this unit uses other units.
+# A run's verdict for each status, if the run did not start the teardown. Other statuses use `_unfinished_result`.
+# With PROTECTS_PRODUCERS, a retained `db` stays in the state so that `nyl teardown --all` keeps its producer `net` too.
 _RESULTS_BY_STATUS = {
     TeardownStatus.FAILED: Result.FAILED,
     TeardownStatus.UNCERTAIN: Result.UNCERTAIN,
@@ -38,7 +47,7 @@ _RESULTS_BY_STATUS = {
     TeardownStatus.PROTECTS_PRODUCERS: Result.RETAINED,
     TeardownStatus.RELEASE: Result.RELEASED,
 }
-# The verdicts of `nyl status`. That command changes nothing, so a unit that is to be released is still pending.
+# The verdicts of `nyl status`. That command releases no units, so RELEASE is shown as pending.
 _STATES_BY_STATUS = {
     TeardownStatus.FAILED: UnitState.FAILED,
     TeardownStatus.UNCERTAIN: UnitState.UNCERTAIN,
@@ -47,20 +56,17 @@ _STATES_BY_STATUS = {
     TeardownStatus.PROTECTS_PRODUCERS: UnitState.RETAINED,
     TeardownStatus.RELEASE: UnitState.PENDING_TEARDOWN,
 }
-_NO_OPTIONS = NeededOptions()  # A plain reconcile is enough.
+_PLAIN_RECONCILE = NeededOptions()
 NEVER_RAN = "it never ran, so only its state files are deleted"
-
-# The rows of a run
 
 
 def run_rows(deletions: Deletions, unstarted: str) -> dict[str, UnitReport]:
-    """Return each removed unit's result. `unstarted` explains why ready teardowns did not start."""
+    """Return each removed unit's row for a run. `unstarted` explains why ready teardowns did not start."""
     rows = {name: _run_row(deletions, name, unstarted) for name in deletions.decided()}
-    # The remaining units have no decision, because this run has nothing of theirs to tear down.
     for name in deletions.left_undeployed():
         rows[name] = UnitReport(name, deletions.kind_of(name), Result.REMOVED, detail="it was not deployed")
-    for name in deletions.released_tombstones():  # A unit of another kind has taken the tombstone's name.
-        if not deletions.is_selected(name):  # If the environment selects the new unit, that unit gets the row.
+    for name in deletions.released_tombstones():
+        if not deletions.is_selected(name):  # If the unit that took the name is selected, the row describes that unit.
             rows[name] = UnitReport(name, deletions.kind_of(name), Result.RELEASED)
     for name, document in deletions.tombstones_and_holds():
         is_held = document.lifecycle is LifecycleState.HELD
@@ -81,14 +87,14 @@ def _run_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitReport:
 
 
 def _finished_row(deletions: Deletions, ended: Ended, decision: TeardownDecision) -> UnitReport:
-    # The next run repeats an interrupted teardown, unless that is unsafe. The decision's status is then UNCERTAIN.
-    next_run_retries = decision.status is not TeardownStatus.UNCERTAIN
-    row = finished_row(ended, ended.started.document.unit.kind, recovers=next_run_retries)
+    # The decision is renewed after a teardown ends. UNCERTAIN then means that repeating the teardown is unsafe.
+    next_run_recovers = decision.status is not TeardownStatus.UNCERTAIN
+    row = finished_row(ended, ended.started.document.unit.kind, recovers=next_run_recovers)
     if isinstance(ended.outcome, Removed):
-        row = replace(row, detail=ended.error or ended.outcome.incomplete)
+        row = replace(row, detail=ended.error or ended.outcome.incomplete)  # the resources that may remain
     # If the teardown failed before it destroyed anything, the next run may retry it without `nyl recover`.
     if row.stop is not None and ended.unit in deletions.failed_before_start:
-        row = replace(row, retryable=True, stop=replace(row.stop, lifted_by=_NO_OPTIONS))
+        row = replace(row, retryable=True, stop=replace(row.stop, lifted_by=_PLAIN_RECONCILE))
     return row
 
 
@@ -97,12 +103,12 @@ def _unstarted_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitR
     verdict = _RESULTS_BY_STATUS.get(status, _unfinished_result(deletions.record.documents[name]))
     is_ready = status is TeardownStatus.READY
     row = decided_row(deletions, name, verdict, why_unstarted if is_ready else deletions.detail_of(name))
-    # If the teardown was ready, only the end of the run kept it from starting.
+    # If the teardown was ready, it did not start only because the run ended early.
     if is_ready and why_unstarted:
-        return replace(row, stop=Stop(Cause.RUN_STOPPED, why_unstarted, lifted_by=_NO_OPTIONS))
+        return replace(row, stop=Stop(Cause.RUN_STOPPED, why_unstarted, lifted_by=_PLAIN_RECONCILE))
     observed = deletions.observed_of(name)
     if row.stop is None:
-        row = replace(row, stop=_stop_of_waiting_teardown(observed))
+        row = replace(row, stop=_wait_from_earlier_run(observed))
     condition = observed.condition if observed else None
     if verdict is Result.FAILED and condition is not None:
         return replace(row, category=condition.category, retryable=condition.retryable)
@@ -128,24 +134,18 @@ def dead_run_rows(deletions: Deletions, owned: Set[str]) -> dict[str, UnitReport
 def _dead_run_row(deletions: Deletions, name: str) -> UnitReport:
     observed = deletions.observed_of(name)
     document = deletions.ledger.desired_of(name)  # None if the dead run tore the unit down
-    fallback_verdict = _unfinished_result(document) if document else Result.REMOVED
+    default_verdict = _unfinished_result(document) if document else Result.REMOVED
     has_imported_receipt = name in deletions.ledger.takeover.imported
-    row = dead_run_row(name, deletions.kind_of(name), observed, fallback_verdict, has_new_receipt=has_imported_receipt)
+    row = dead_run_row(name, deletions.kind_of(name), observed, default_verdict, has_new_receipt=has_imported_receipt)
     if document is None and row.verdict is not Result.IMPORTED:
-        row = replace(row, verdict=Result.REMOVED)  # Ignore any failure from before the teardown.
+        row = replace(row, verdict=Result.REMOVED)  # The unit is gone, so an earlier failure no longer matters.
     return replace(row, run=deletions.run_of(name))
-
-
-# The rows of `nyl status`
 
 
 def status_rows(
     deletions: Deletions, running: Mapping[str, str], leaving: Mapping[str, Leaving]
 ) -> dict[str, UnitReport]:
-    """Return each removed unit's status.
-
-    `running` maps the units that are being torn down to their run ID. `leaving` says why each unit has left.
-    """
+    """Return each removed unit's status. `running` maps the units that are being torn down to their run ID."""
     rows = {}
     for name in deletions.decided():
         if name in running:
@@ -175,7 +175,7 @@ def _pending_row(deletions: Deletions, name: str) -> UnitReport:
 
 
 def _newly_leaving_row(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
-    """Report a unit that has left since the last run. `leaving` is None if the unit only changed its kind."""
+    """Report a unit that has left since the last run. `leaving` says why, and is None after a change of kind."""
     observed = deletions.observed_of(name)
     condition = observed.condition if observed else None
     if condition is not None and is_uncertain(observed):
@@ -192,17 +192,14 @@ def _status_row(deletions: Deletions, name: str, verdict: UnitState, detail: str
     if row.stop is not None or observed is None:
         return row
     if observed.condition is not None and verdict is UnitState.UNCERTAIN:
-        # The decision has no stop, so the next reconcile continues the deletion without `nyl recover`.
+        # If the unit needed `nyl recover`, its decision would have a stop. So the next reconcile recovers the unit.
         return replace(row, stop=condition_stop(observed.condition, recovers=True))
-    return replace(row, stop=_stop_of_waiting_teardown(observed))
+    return replace(row, stop=_wait_from_earlier_run(observed))
 
 
 def _receipt_status(observed: ObservedUnit | None) -> str:
     """Return the `receipt` field of `nyl status`. A removed unit's receipt is current, as its inputs are final."""
     return "none" if observed is None or observed.receipt is None else "current"
-
-
-# Shared by the rows of a run, of `nyl status` and of a plan
 
 
 def decided_row(deletions: Deletions, name: str, verdict: Result | Action | UnitState, detail: str) -> UnitReport:
@@ -231,8 +228,8 @@ def _hold_stop(deletions: Deletions, name: str) -> Stop:
     return hold_stop(deletions.ledger.snapshot, deletions.ledger.hold_reason(name))
 
 
-def _stop_of_waiting_teardown(observed: ObservedUnit | None) -> Stop | None:
-    """Return the stop of a teardown that has started, and waits for its resources to disappear."""
+def _wait_from_earlier_run(observed: ObservedUnit | None) -> Stop | None:
+    """Return a stop if an earlier run started the teardown, which still waits for the resources to disappear."""
     if observed is None or observed.teardown is None:
         return None
     return Stop(Cause.TEARDOWN_WAIT, observed.teardown.reason)

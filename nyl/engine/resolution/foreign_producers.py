@@ -4,11 +4,11 @@ Suppose that `prod/app` reads an output of `shared/net`. `prod` may deploy an ol
 address may be outdated. Calling a `ForeignProducers` with it returns the receipt of `net`, or why `app` must wait:
 
 1. Find the present name of `shared`, which is its name in the working tree, and read its state.
-2. Find the name under which that state stores `net`. A *lookup* (`RecordedNames`) wraps a `state` to match such names.
-3. If the state lacks `net` because it moved to another environment, read it there.
+2. Find the name under which that state stores `net`. `RecordedNames` wraps a `state`, and knows its former names.
+3. If the state lacks `net` because it moved to another environment, read it there (`moved`).
 4. If this command has also run `shared`, and `net` is not ready, return the reason, which is called an *obstacle*.
 5. If `net` was removed, say so. This needs the *next deployment*: the units that a reconcile of `shared` would deploy.
-6. Return the receipt, if it may be read.
+6. Return the receipt, if it may be read. If the receipt lacks the output, the caller asks `lost_value` for the reason.
 
 An `Unavailable` result is *lasting* if waiting for `shared` does not help, as when `net` was removed.
 """
@@ -58,7 +58,7 @@ class ForeignProducers(Struct, dict=True):
     """The outcomes of the environments that this command ran earlier, such as `shared` in `-e shared -e prod`."""
     source: Source | None = None
     """The commit that the consumer deploys, and from which the producers' addresses come. The default is HEAD."""
-    _lookups: dict[str, RecordedNames | NylError] = {}
+    _state_cache: dict[str, RecordedNames | NylError] = {}
     _next_deployments: dict[str, RenderedEnvironment | None] = {}
 
     def __call__(self, address: UnitAddress) -> ProducerReceipt | Unavailable:
@@ -70,46 +70,43 @@ class ForeignProducers(Struct, dict=True):
             return Unavailable(outcome.failure)
         if environment not in self.environments:
             return self._unknown_environment(address)
-        lookup = self._lookup(environment)
-        if isinstance(lookup, RecordedNames):
-            return self._find_in_state(environment, lookup, address, outcome)
+        recorded = self._read_state(environment)
+        if isinstance(recorded, RecordedNames):
+            return self._find_in_state(environment, recorded, address, outcome)
         # The state is unreadable. If `net` has an obstacle, report that instead, because it explains more.
         if obstacle := outcome.obstacle(address.unit):
             return Unavailable(obstacle, is_in_same_command=True)
-        return _unreadable_state(environment, lookup)
+        return _unreadable_state(environment, recorded)
 
     def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
-        """Return a moved unit's present address and receipt, or None if no environment records the unit.
-
-        The unit may have been renamed or moved again, so every environment is searched for its uid.
-        """
+        """Return a moved unit's present address and receipt, or None if no environment records the unit's uid."""
         destination_first = sorted(self.environments, key=lambda name: name != former.moved_to)
-        for environment in destination_first:
-            lookup = self._lookup(environment)
-            if isinstance(lookup, NylError):
+        for environment in destination_first:  # Search them all, because the unit may have moved again.
+            recorded = self._read_state(environment)
+            if isinstance(recorded, NylError):
                 # If the destination's state is unreadable, report that, because the unit is probably there.
                 if environment == former.moved_to:
-                    return UnitAddress(former.unit.name, environment), _unreadable_state(environment, lookup)
+                    return UnitAddress(former.unit.name, environment), _unreadable_state(environment, recorded)
                 continue
-            stored_name = lookup.name_of(former.unit.uid)
+            stored_name = recorded.name_of(former.unit.uid)
             if stored_name:
                 address = UnitAddress(stored_name, environment)
-                return address, self._read_receipt(lookup, address, stored_name)
+                return address, self._read_receipt(recorded, address, stored_name)
         return None
 
     def lost_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
-        """Explain a value that a receipt from this object lacks, or return None if a reconcile may still add it."""
+        """Explain why a producer's receipt lacks a value, or return None if a reconcile may still add the value."""
         address = UnitAddress(producer.provenance.unit, producer.provenance.environment)
         environment = self._present_environment_name(address)
-        lookup = self._lookup(environment)
+        recorded = self._read_state(environment)
         next_deployment = self._next_deployment(environment)
-        assert isinstance(lookup, RecordedNames)
-        document = next(each for each in lookup.state.desired.values() if each.unit.uid == producer.provenance.uid)
+        assert isinstance(recorded, RecordedNames)  # The receipt came from this state, so the state is readable.
+        document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
         if next_deployment is None:
             return None
         next_commit = next_deployment.source.commit
         # Only a new execution can add the value to the receipt, and a removed or unchanged unit is not due for one.
-        will_not_run_again = self._has_left_for_good(document) or lookup.is_unchanged(document, next_commit)
+        will_not_run_again = self._is_removed_with_record(document) or recorded.is_unchanged(document, next_commit)
         if not will_not_run_again:
             return None
         provide_again = f"let {environment}/{document.unit.name} provide it again and run "
@@ -118,7 +115,6 @@ class ForeignProducers(Struct, dict=True):
 
     @cached_property
     def _source(self) -> Source:
-        """The consumer's source. With --worktree, its `commit` has no parents, so the history is read from `tip`."""
         return self.source or Source(str(self.states.workspace.head))
 
     @cached_property
@@ -128,18 +124,15 @@ class ForeignProducers(Struct, dict=True):
         return sorted(self.environments.keys() - known.keys())
 
     def _present_environment_name(self, address: UnitAddress) -> str:
-        """Return the present name of a producer's environment, such as `platform` if `shared` was renamed to that.
-
-        If several environments were renamed from `shared`, take the one whose state was initialized first.
-        """
+        """Return the present name of a producer's environment, such as `platform` if `shared` was renamed to that."""
         name = address.environment or ""
         renamed_states = []
         for other in self._environments_not_in_source:
             if other == name:
                 continue
-            lookup = self._lookup(other)
-            if isinstance(lookup, RecordedNames) and name in lookup.environment_names:
-                renamed_states.append(lookup.state)
+            recorded = self._read_state(other)
+            if isinstance(recorded, RecordedNames) and name in recorded.environment_names:
+                renamed_states.append(recorded.state)
         if not renamed_states:
             return name
         oldest = min(renamed_states, key=lambda state: state.record.initialized_at)
@@ -150,7 +143,7 @@ class ForeignProducers(Struct, dict=True):
         name = address.environment or ""
         fix = Clauses(f"deploy a commit that does not use {address}, or declare {name} again")
         for other in self._environments_not_in_source:
-            error = self._lookup(other)
+            error = self._read_state(other)
             if not isinstance(error, NylError):
                 continue
             # `other` may be `shared` under a new name, so report its error, unless `nyl state move` could fix it.
@@ -161,55 +154,58 @@ class ForeignProducers(Struct, dict=True):
         return Unavailable(f"Environment {name} was not found in the working tree", fix=fix, is_lasting=True)
 
     def _find_in_state(
-        self, environment: str, lookup: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
+        self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
     ) -> ProducerReceipt | Unavailable:
         """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
-        # If a rename of `net` to `lan` is deployed, the lookup finds `lan`. For other renames, search `movedFrom`.
-        name_from_lookup = lookup.find(address.unit, self._source)
-        stored_name = name_from_lookup or self._name_via_moved_from(lookup.state, address.unit)
-        document = lookup.state.desired.get(stored_name)
-        if document is None and (moved := self._follow_move(lookup, address.unit)) is not None:
+        # `find` matches the present and former names in the state. If it fails, a rename may not be deployed yet.
+        name_in_state = recorded.find(address.unit, self._source)
+        stored_name = name_in_state or self._name_via_moved_from(recorded.state, address.unit)
+        document = recorded.state.desired.get(stored_name)
+        if document is None and (moved := self._follow_move(recorded, address.unit)) is not None:
             return moved
         obstacle = outcome.obstacle(stored_name)
-        if not name_from_lookup:  # Until a rename is deployed, the obstacle may be under the consumer's name.
+        if not name_in_state:  # Until a rename is deployed, the obstacle may be under the consumer's name.
             obstacle = outcome.obstacle(address.unit) or obstacle
         if obstacle is not None:
-            # Ignore a removed unit's obstacle, which is only its pending teardown. Its receipt may still be readable.
-            is_removed = document is not None and self._has_left_for_good(document)
+            # If the producer was removed, its obstacle is only the pending teardown, and its receipt may be readable.
+            is_removed = document is not None and self._is_removed_with_record(document)
             if not is_removed:
                 return Unavailable(obstacle, is_in_same_command=True)
-        # If the producer was removed and has no record, the consumer must not wait, because no receipt will come.
-        if document is None and self._was_removed(lookup, address.unit):
+        if document is None and self._is_removed_without_record(recorded, address.unit):
             return _no_longer_exists(address, environment)
-        return self._read_receipt(lookup, address, stored_name)
+        return self._read_receipt(recorded, address, stored_name)
 
     def _name_via_moved_from(self, state: StateSnapshot, unit: str) -> str:
-        """Derive a producer's stored name from `movedFrom` in the next deployment. Without a match, return `unit`."""
+        """Derive a producer's stored name from `movedFrom` in the next deployment. Without a match, return `unit`.
+
+        Case                                   The consumer uses   The next deployment has       Result
+        1. The consumer predates the rename    net                 lan, with `movedFrom: net`    lan
+        2. The rename is not deployed yet      lan                 lan, with `movedFrom: net`    net
+        3. A deployed rename was reverted      net                 net                           lan
+        """
         if not state.desired:
             return unit
         next_deployment = self._next_deployment(state.environment)
         declared = next_deployment.rendering.units if next_deployment else {}
-        # If the consumer uses `net`, and the next deployment declares `lan` with `movedFrom: net`, try `lan`.
-        if unit not in declared:
+        if unit not in declared:  # case 1
             return next((name for name, each in declared.items() if unit in each.former_names), unit)
-        # If the consumer already uses `lan`, but the rename is not deployed yet, return `net`.
         all_names = {unit, *declared[unit].former_names}
         undeclared = {name: document for name, document in state.desired.items() if name not in declared}
-        if stored_names := all_names & undeclared.keys():
+        if stored_names := all_names & undeclared.keys():  # case 2
             return next(iter(stored_names))
-        # If the rename was deployed and then reverted, the consumer uses `net` again, but the state still has `lan`.
-        for name, document in undeclared.items():
+        for name, document in undeclared.items():  # case 3
             if all_names.intersection(former_names(document)):
                 return name
         return unit
 
-    def _follow_move(self, lookup: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
+    def _follow_move(self, recorded: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
         """Read a producer that was moved to another environment after the consumer's commit, or return None."""
         refs = SourceRemote(self.states.workspace).refs
-        for former in reversed(former_units(lookup.state)):
+        for former in reversed(former_units(recorded.state)):
             if former.moved_to is None or unit not in former.names:
                 continue
             # If the consumer's commit contains the move (the commit `removed_at`), the old address means another unit.
+            # Search from `tip`, because with --worktree, the source's `commit` has no parents.
             with suppress(NylError):
                 if search_history(refs, former.removed_at, [self._source.tip]):
                     return None
@@ -220,11 +216,11 @@ class ForeignProducers(Struct, dict=True):
             return producer
         return None
 
-    def _was_removed(self, lookup: RecordedNames, unit: str) -> bool:
+    def _is_removed_without_record(self, recorded: RecordedNames, unit: str) -> bool:
         """Return whether a producer has no record because it was removed, rather than because it is not added yet."""
-        if lookup.state.environment_record is None:
+        if recorded.state.environment_record is None:
             return False
-        next_deployment = self._next_deployment(lookup.state.environment)
+        next_deployment = self._next_deployment(recorded.state.environment)
         if next_deployment is None:
             return False
         if any(unit in (each.name, *each.former_names) for each in next_deployment.rendering.units.values()):
@@ -234,17 +230,17 @@ class ForeignProducers(Struct, dict=True):
         with suppress(NylError):
             refs = SourceRemote(self.states.workspace).refs
             base = fetch_merge_base(refs, self._source.tip, next_deployment.source.commit)
-            return base is not None and unit in lookup.declared_at(base)
+            return base is not None and unit in recorded.declared_at(base)
         return False
 
     def _read_receipt(
-        self, lookup: RecordedNames, address: UnitAddress, stored_name: str
+        self, recorded: RecordedNames, address: UnitAddress, stored_name: str
     ) -> ProducerReceipt | Unavailable:
         """Return the receipt of the unit that the state calls `stored_name`, or why the consumer cannot read it."""
-        state = lookup.state
+        state = recorded.state
         document = state.desired.get(stored_name)
         if document is not None and document.lifecycle is LifecycleState.DELETING:
-            declared = lookup.declared_at(self._source.commit).get(address.unit)
+            declared = recorded.declared_at(self._source.commit).get(address.unit)
             # If the consumer's commit gives this name another kind, the consumer needs the new unit, so it must wait.
             if declared is not None and not _has_kind(declared, document):
                 return Unavailable(f"{address} is being deleted")
@@ -263,7 +259,7 @@ class ForeignProducers(Struct, dict=True):
         if document is None:
             return producer
         # Waiting does not help if the producer was removed or is to be torn down, so add a fix.
-        has_left = self._has_left_for_good(document)
+        has_left = self._is_removed_with_record(document)
         if has_left or is_requested_or_started(document):
             fix = _fix_for_leaving_producer(address, document, has_left=has_left)
             return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
@@ -271,7 +267,7 @@ class ForeignProducers(Struct, dict=True):
 
     def _with_retest_options(self, producer: ProducerReceipt, document: DesiredUnit | None) -> ProducerReceipt:
         """Add how to repeat the producer's tests, so that a consumer that waits for an attestation can suggest it."""
-        if document is None or not producer.declared:  # `declared` has the producer's attestations.
+        if document is None or not producer.declared:  # The producer declares no attestations.
             return producer
         workspace = self.states.workspace
         with suppress(NylError):  # Reading a receipt must not depend on the producer's driver.
@@ -279,7 +275,7 @@ class ForeignProducers(Struct, dict=True):
                 return producer.with_retest_options(as_checked(document, driver, workspace))
         return producer
 
-    def _has_left_for_good(self, document: DesiredUnit) -> bool:
+    def _is_removed_with_record(self, document: DesiredUnit) -> bool:
         """Return whether a unit is being deleted or is retained, and the next deployment does not declare it again."""
         if document.lifecycle not in (LifecycleState.DELETING, LifecycleState.RETAINED):
             return False
@@ -299,15 +295,14 @@ class ForeignProducers(Struct, dict=True):
             self._next_deployments[environment] = invocation.rendered.get(environment)
         return self._next_deployments[environment]
 
-    def _lookup(self, environment: str) -> RecordedNames | NylError:
-        """Return the lookup for an environment's state, or the error from reading that state."""
-        if environment not in self._lookups:
+    def _read_state(self, environment: str) -> RecordedNames | NylError:
+        if environment not in self._state_cache:
             try:
                 _, state = self.states.read(self.environments[environment])
-                self._lookups[environment] = RecordedNames(state, self.states.workspace)
+                self._state_cache[environment] = RecordedNames(state, self.states.workspace)
             except NylError as error:
-                self._lookups[environment] = error
-        return self._lookups[environment]
+                self._state_cache[environment] = error
+        return self._state_cache[environment]
 
 
 def _has_kind(unit: RenderedUnit, document: DesiredUnit) -> bool:
