@@ -255,9 +255,9 @@ class TemplateContext:
         return lines[min(draft_line, len(lines)) - 1] if lines else 1
 
     def _source_lines_of_draft(self, text: str) -> list[int]:
-        r"""Return the source line of each line of the draft. Each piece adds the draft lines that start in it.
+        """Return the source line of each line of the draft. Each piece adds the draft lines that start in it.
 
-        If `x` prints two lines, the pieces `a: `, `{{ x }}` and `\nb: 2` add [1], [1] and [2], which gives [1, 1, 2].
+        If a loop in lines 2 to 4 prints line 3 twice, between the literal lines 1 and 5, the result has 3 twice.
         """
         pieces = split_template(text)
         if pieces is None:

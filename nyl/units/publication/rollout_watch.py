@@ -12,7 +12,7 @@ finding. In ascending order, the states are:
     FAILED                                               A sync failed, and Argo CD does not repeat it.
 
 Argo CD *refreshes* an Application by comparing it with the branch again. A status is *stale* if the last refresh is too
-old to trust. nyl requests a refresh with an annotation, so kubectl needs the permission to annotate Applications.
+old to trust. nyl requests a refresh if kubectl may annotate Applications, and otherwise waits for Argo CD's own.
 """
 
 import time

@@ -3,7 +3,7 @@
 For example, `LazyPlan(workdir, make_plan(workdir)).confirm()` reads the plan only if an approval or policy needs it.
 
 A module's *declarations* are its outputs and variables, and the tool's version. They have three sources. Each source
-also checks them against the unit's spec, and raises TerraformError if, for example, an output is missing:
+also checks them against the unit's spec, and raises TerraformError if, for example, the version differs:
 
     parsed_declarations    reads the module's files, and returns None if only the tool can determine the declarations
     cached_declarations    returns the result of an earlier `show`, or None
