@@ -103,12 +103,12 @@ class Search(Struct, frozen=True, dict=True):
 
     @property
     def path_record(self) -> PromotionRecord | None:
-        """The record that a promotion replaces: the newest under the path's present name. None just after a rename."""
+        """The record that a promotion replaces: the newest under the path's present name, if there is one."""
         return self.records.get(self.path.name)
 
     @property
     def last_promotion(self) -> PromotionRecord | None:
-        """The record of the target's present version, v2, even if it is stored under the path's old name."""
+        """The record of the last promoted version, v2, even if it is stored under the path's old name."""
         of_removed_paths = (record for name, record in self.records.items() if name not in self.declared_paths)
         return self.path_record or next(iter(records_of(self.path, of_removed_paths, self.declared_paths)), None)
 

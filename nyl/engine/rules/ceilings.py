@@ -49,7 +49,7 @@ class Ceiling(Struct, frozen=True):
 
     # The remaining fields do not affect the comparison. `plan_stops.py` applies them.
     newer_commit_message: str = ""
-    """If the branch has a newer commit than this run's, the run may not destroy anything. This text explains why."""
+    """If set, the plan must not destroy anything, because a newer commit may need it. This text explains why."""
     accepts_key: bool = False
     """Whether a script whose plan differs each time, as by printing the time, may run if its `key` is unchanged."""
     ignores_copied_digest: bool = False
