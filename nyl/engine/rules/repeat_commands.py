@@ -5,7 +5,7 @@ Suppose that `prod` was rolled back to commit A with --source. A plain reconcile
 
     pause.restored_commit   A, the commit to which the rollback returned
     pause.current_commit    The commit that all units run: A or a later hotfix. None after a rollback with --unit.
-    override                The record of any run with --source. It is `partial` if that run also had --unit.
+    override                The record of any run with --source. It is `partial` if --unit left changes undeployed.
     promotions              The newest promotion of each PromotionPath, such as `dev-to-prod`
 
 An environment that gets its commit from promotions is rolled back by a new promotion, which has the flag `rollback`.

@@ -10,9 +10,9 @@ is about to publish the Deployment `shop/web`. `checked_update` looks at its nei
 | Yes | Yes | An error, or a warning if `staging` has published it before | NEIGHBOUR, or BOTH |
 | Yes | No | The object is moving, which is a warning if Argo CD may delete it on the way | |
 
-If two Clusters have the same kubeconfig context name, nyl assumes that they are one cluster, and each message explains
-this "assumption". If both targets already publish the same object, the assumption is doubtful, because in one cluster
-they would be overwriting each other. nyl then reports only the first conflict, and only as a warning.
+Sometimes nyl only assumes that two Clusters are the same, because their kubeconfig contexts have the same name. Each
+message explains this "assumption". If both targets already publish the same object, the assumption is doubtful, because
+in one cluster they would be overwriting each other. nyl then reports only the first conflict, and only as a warning.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,8 @@ Suppose that `staging` defines the Namespace `shop`, in which `prod` has a Deplo
 Namespace from its *tree*, the manifests that it publishes for Argo CD, Kubernetes would delete that Deployment too.
 A teardown removes the whole tree, so it can also delete Applications and objects that both targets define.
 
-If two kubeconfig contexts have the same name, nyl *assumes* that the targets share a cluster or an Argo CD, and says so
-in its messages. The messages are still errors, because a deletion cannot be undone.
+Sometimes nyl only *assumes* that the targets share a cluster or an Argo CD, because two kubeconfig contexts have the
+same name, and says so in its messages. The messages are still errors, because a deletion cannot be undone.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

@@ -255,7 +255,7 @@ def _parse_scalar(text: str) -> str | None:
 def _value_events(text: str) -> list[yaml.Event]:
     """Return the first parser events for VALUE in `key: VALUE`, `- VALUE` or `[VALUE]`, or [] for invalid YAML."""
     try:
-        # Callers only check for a single scalar, whose document has at most 8 events. Any higher limit would do.
+        # A single scalar has at most 8 events. The list for a structure may be cut off, but still has several left.
         events = list(islice(yaml.parse(text, Loader=yaml.CBaseLoader), 12))
     except (yaml.YAMLError, UnicodeError):
         return []
