@@ -101,7 +101,7 @@ def remaining_steps(
     """Return the warnings that explain how to finish the import.
 
     `imports` has the environment in -e, and those that were published with it because they share its state branches.
-    `selected` is the entry for -e. Its commits cover the shared branches, so the others need no check or log.
+    `selected` is the entry for -e. Its commits cover the shared branches.
     `backup_ref` is the local ref that keeps the original commits for review.
     """
     # A later step may pass an unpushed commit's ID to --source. A rebase would change that ID, so advise a merge.

@@ -48,7 +48,7 @@ class ReceiptVerification(Struct, frozen=True):
     """What the driver returned: `Verified`, with or without drift, or `Failed` if it could not finish."""
     at: Instant
     upstream: Mapping[str, str] = {}
-    """The last run ID of the unit and of each dependency, by `environment/unit`. A newer run outdates attestations."""
+    """The last run ID of the unit and of each dependency, by `environment/unit`, if the unit declares attestations."""
     is_withheld: bool = False
     """Whether the verification failed because CI withholds secrets from this job, such as a GitHub environment's."""
 

@@ -157,7 +157,7 @@ def _sharing_warnings(
 
     * If `also_deployed_in` is `{"db": "dev"}`, removing `pr-7` may destroy dev's database. This is so even if the
       samples differ in `values` or `env`, because the step may ignore those fields.
-    * Otherwise, if `values` and `env` (the `teardown_inputs`) are equal too, it may destroy the database of `pr-8`.
+    * Otherwise, if `values` and `env` are equal too, it may destroy the database of `pr-8`.
     """
     for unit in unclaimed:
         if unit.name not in second_sample:
