@@ -1,7 +1,7 @@
 """Read what the checkout (HEAD) declares about the units that an older source commit lacks.
 
 Suppose that prod is rolled back to `a1`, the `source` commit. `db` was added later, so it leaves prod. HEAD still
-enables `db`, which shows that nobody has removed it. HEAD may also give it Retain, which must protect it.
+enables `db`, which shows that it was not removed. HEAD may also give it Retain, which must protect it.
 """
 
 from collections.abc import Iterable, Iterator

@@ -52,7 +52,7 @@ def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, 
         return decision
     reason = kept_reason(commit)
     if observed is not None and observed.condition is not None:
-        # An ordinary uncertain unit may run again by itself. This one must not run the older commit, so it waits too.
+        # An ordinary uncertain unit may retry automatically. This one must not run the older commit, so it waits too.
         if is_uncertain(observed):
             return uncertain_decision(observed.condition.reason)
         reason = Clauses(reason, f"a later execution failed: {observed.condition.reason}")
