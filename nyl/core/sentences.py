@@ -10,8 +10,9 @@ output or a user's text without having it rewritten.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import ClassVar, Self
+
+from msgspec import Struct
 
 from nyl.core.structs import replace
 
@@ -47,8 +48,7 @@ class Clauses(Sentence):
         return super().__new__(cls, *(inner for clause in clauses for inner in clauses_of(clause)))
 
 
-@dataclass(frozen=True)
-class Phrase:
+class Phrase(Struct, frozen=True):
     """Words with alternative wordings, such as `Phrase("--allow-teardown", in_workflow="an approval")`."""
 
     text: str
@@ -76,8 +76,7 @@ In a job that deploys a preview, the report replaces the marker with how to pass
 """
 
 
-@dataclass(frozen=True)
-class CommandLine:
+class CommandLine(Struct, frozen=True):
     """A nyl command that a message suggests. Create it with `command`.
 
     The fields after `argument` are not printed. A report on GitHub uses them to suggest the equivalent workflow.

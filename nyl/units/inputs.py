@@ -17,6 +17,8 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
 from nyl.units.source_tree import SourceTree
@@ -66,8 +68,7 @@ class DeclaredSource:
         return posixpath.normpath(posixpath.join(self.directory, path).lstrip("/"))
 
 
-@dataclass(frozen=True)
-class Exclusion:
+class Exclusion(Struct, frozen=True):
     """A setting in a unit's own files that forbids executing it."""
 
     setting: str

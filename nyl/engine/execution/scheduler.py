@@ -13,9 +13,10 @@ That happens if the run stops, if the unit is held, or if its plan turns out to 
 
 import heapq
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
+
+from msgspec import Struct
 
 from nyl.core.clock import Clock, Instant
 from nyl.core.diagnostics import NylError
@@ -34,8 +35,7 @@ from nyl.state.model.snapshot import Batch
 from nyl.units.outcomes import AwaitingApproval, Waiting
 
 
-@dataclass
-class _Wave:
+class _Wave(Struct):
     """A *wave* runs the ready units and those that they unblock, until no unit is running or waiting for a slot.
 
     Slots are assigned by *depth*, and then by name. `db` is ready from the start and has depth 0, and `app` has 1.
@@ -43,11 +43,11 @@ class _Wave:
 
     agenda: Agenda
     dispatcher: Dispatcher
-    waiting: list[tuple[int, str]] = field(default_factory=list)
+    waiting: list[tuple[int, str]] = []
     """The units that wait for a slot and have no start record yet, as a heap of depths and names."""
-    depths: dict[str, int] = field(default_factory=dict)
+    depths: dict[str, int] = {}
     """The depth of every unit that has entered this wave."""
-    evaluations: dict[str, Callable[[], None]] = field(default_factory=dict)
+    evaluations: dict[str, Callable[[], None]] = {}
     """The pending evaluations, by unit. When such a unit gets a slot, its evaluation runs instead of the unit."""
     stopped: bool = False
     """Whether the wave starts no more units. The running ones still finish, and their results are pushed."""

@@ -24,7 +24,6 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.sources import as_squashed
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.checkout_declarations import enabled_in_checkout, retained_in_checkout
-from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, policy_of, spared_since
@@ -93,6 +92,8 @@ def _last_declared_policies(
     workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, documents: Collection[DesiredUnit]
 ) -> dict[str, DeletionPolicy]:
     """Return the policies of leaving units by name, from the source commit's history and from the checkout's."""
+    from nyl.engine.removal.removal_evidence import deletion_policies
+
     # Read a pull request as one commit, because a squash merge would lose a Retain in an intermediate commit.
     commit = as_squashed(workspace, prepared.source)
     policies = deletion_policies(workspace, prepared.environment, commit, documents, deployed_commit(ledger))

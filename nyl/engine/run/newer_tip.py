@@ -37,7 +37,6 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.unit_versions import UnitVersions
-from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.resolution.branch_tips import newer_tip
 from nyl.engine.resolution.resolver import Resolver
@@ -48,7 +47,6 @@ from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import Kind, is_requested_or_started
-from nyl.engine.rules.reverted_lines import Changes, reverted_lines
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs, recorded_values
 from nyl.project.units import DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit
@@ -236,6 +234,8 @@ class NewerTip:
             return TipUnits({})
         prepared = tip.prepared
         workspace = self._invocation.workspace
+        from nyl.engine.removal.removal_evidence import deletion_policies
+
         # A later commit may have set `deletionPolicy: Retain` before another removed the unit again.
         absent = [document for document in teardowns if document.unit.name not in prepared.units]
         policies = deletion_policies(workspace, prepared.environment, self.commit, absent, self._source)
@@ -390,6 +390,8 @@ class NewerTip:
         for before, after in pairwise(oldest_first):
             if self._may_change(name, before, after):
                 undeployed_edits.append((version_at(before), version_at(after)))
+        from nyl.engine.rules.reverted_lines import Changes, reverted_lines
+
         changes = Changes(
             deployed=version_at(oldest_first[0]),
             source=version_at(self._source),
