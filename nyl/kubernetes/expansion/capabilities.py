@@ -31,7 +31,7 @@ def is_recorded(api_versions: Collection[str]) -> bool:
 
 
 def probe_chart(content: ChartContent, exempt: Sequence[str]) -> ChartContent:
-    """Rewrite a chart's and its subcharts' checks to fail unless the API is `exempt`. If none, return `content`."""
+    """Make a chart and its subcharts fail on an undeclared API that is not `exempt`. Return `content` if unchanged."""
     files = dict(content.files)
     for path, data in content.files.items():
         if not REWRITABLE_PATH.fullmatch(path):
