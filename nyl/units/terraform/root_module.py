@@ -156,7 +156,7 @@ class RootModule:
 
     @property
     def state(self) -> str | None:
-        """The name by which other units refer to this state. The subclasses for Terragrunt return its directory."""
+        """The name by which other units refer to this state. For Terragrunt, `nyl discover` uses the directory."""
         return self.backend_state
 
     @property
