@@ -110,7 +110,7 @@ def describe_extra_changes(changes: Iterable[ResourceChange], covered: Iterable[
     """List the `changes` that are not `covered`, or return ""."""
     known = set(covered)
     extra = [change for change in changes if change not in known]
-    if any(map(_has_masked_address, extra)):
+    if any(change.is_masked for change in extra):
         return f"{enumerated(extra)} (a review covers a masked address only if the whole plan is unchanged)"
     return enumerated(extra)
 
@@ -167,7 +167,7 @@ def _reviewed_changes(planned: Planned, ceiling: Ceiling) -> Iterator[ResourceCh
     reviewed_actions = set(ceiling.resources or ())
     created = _created_addresses(ceiling)
     for change in planned.resources or ():
-        was_reviewed_as_new = change.address in created and not _has_masked_address(change)
+        was_reviewed_as_new = change.address in created and not change.is_masked
         if change in reviewed_actions or (_creates_or_updates(change) and was_reviewed_as_new):
             yield change
 
@@ -179,11 +179,6 @@ def _created_addresses(ceiling: Ceiling) -> set[str]:
 def _creates_or_updates(change: ResourceChange) -> bool:
     """Return whether a change is a creation, an update, or a replacement that counts as one (`routineReplacements`)."""
     return change.action in _CREATE_OR_UPDATE or change.routine
-
-
-def _has_masked_address(change: ResourceChange) -> bool:
-    plan_digest = change.plan  # nyl sets this field only if it has masked the address.
-    return bool(plan_digest)
 
 
 def _differing_pointers(
