@@ -91,7 +91,7 @@ def _finished_row(deletions: Deletions, ended: Ended, decision: TeardownDecision
     next_run_recovers = decision.status is not TeardownStatus.UNCERTAIN
     row = finished_row(ended, ended.started.document.unit.kind, recovers=next_run_recovers)
     if isinstance(ended.outcome, Removed):
-        row = replace(row, detail=ended.error or ended.outcome.incomplete)  # the resources that may remain
+        row = replace(row, detail=ended.outcome.incomplete)  # the resources that may remain
     # If the teardown failed before it destroyed anything, the next run may retry it without `nyl recover`.
     if row.stop is not None and ended.unit in deletions.failed_before_start:
         row = replace(row, retryable=True, stop=replace(row.stop, lifted_by=_PLAIN_RECONCILE))
