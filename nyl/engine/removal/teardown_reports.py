@@ -198,7 +198,7 @@ def _status_row(deletions: Deletions, name: str, verdict: UnitState, detail: str
 
 
 def _receipt_status(observed: ObservedUnit | None) -> str:
-    """Return the `receipt` field of `nyl status`. A removed unit's receipt is current, as its inputs are final."""
+    """Return the `receipt` field of `nyl status`. Any receipt of a removed unit is shown as current."""
     return "none" if observed is None or observed.receipt is None else "current"
 
 

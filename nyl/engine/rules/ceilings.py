@@ -37,7 +37,7 @@ class Ceiling(Struct, frozen=True):
     resources: tuple[ResourceChange, ...] | None = None
     """The reviewed resource actions, or None if the reviewed plan does not list them."""
     is_unplanned: bool = False
-    """Whether planning failed, so that nothing was reviewed. Only `destructions_and_invocations` are then forbidden."""
+    """Whether the unit had no plan to review, not even a provisional one. Only `destructions_and_invocations` wait."""
     ignores_updates: bool = False
     """Whether any creation or in-place update is allowed, because a provisional plan's inputs have since changed."""
     values: ResourceValues | None = None

@@ -54,7 +54,7 @@ class RunRules(Struct, frozen=True):
     retries: bool = False
     """Whether failed and uncertain units run again without `nyl recover`, as in a preview environment."""
     retested: frozenset[str] | None = frozenset()
-    """The units that may run to repeat a test, as `smoke` does after `web` was deployed again. None means all."""
+    """The units that may repeat a test, as `smoke` does after `web` was deployed again. None means all."""
     planned: frozenset[str] | None = None
     """The units that `nyl plan --unit` selects. Unlike `only`, this does not prevent any drift repair."""
 
@@ -64,7 +64,7 @@ class RunRules(Struct, frozen=True):
         return self.planned if self.only is None else self.only
 
     def may_retest(self, unit: str) -> bool:
-        """Return whether this run may execute a unit to repeat its test."""
+        """Return whether this run may repeat a unit's outdated test, with or without executing the unit."""
         return self.retested is None or unit in self.retested
 
 

@@ -25,7 +25,7 @@ class CommitResult(Struct, frozen=True):
     commit: str
     attestation: Attestation
     age: int
-    """How many commits ago the environment's state recorded the result. Negative if it is still only on a run ref."""
+    """The result's position in the environment's history. Higher is older. Negative if it is only on a run ref."""
 
     @property
     def failed(self) -> bool:
