@@ -20,13 +20,10 @@ from nyl.action.inputs import ActionInputs, Command, OnPause
 from nyl.action.plan_file import plan_approvals
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings
+from nyl.engine.rules.approvals import COPIED_DIGESTS
 from nyl.git.remote.mirror_credentials import is_dependabot_run
 from nyl.github.context import ActionsContext, PullRequest
 from nyl.project.github_settings import GitHubSettings
-
-COPIED_DIGESTS = "NYL_COPIED_DIGESTS"
-"""The variable that lists the units whose digest was copied from a plan file. A digest that a person enters also waives
-the unit's failed policies, if their enforcement is `approval`. A copied digest must not waive them."""
 
 
 def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundings) -> ActionInputs:
@@ -107,6 +104,8 @@ def _withheld_variables(inputs: ActionInputs, process: Surroundings) -> list[str
 def _approve_plan_file(inputs: ActionInputs, process: Surroundings) -> ActionInputs:
     approvals = plan_approvals(inputs)  # such as `dev/db=sha256:...`
     units = [approval.partition("=")[0] for approval in approvals]
+    # A digest that a person enters also waives the unit's failed policies, if their enforcement is `approval`. A copied
+    # digest must not waive them, so list its unit in `COPIED_DIGESTS`.
     already_listed = process.environ.get(COPIED_DIGESTS, "")
     os.environ[COPIED_DIGESTS] = " ".join([already_listed, *units])  # noqa: TID251 -- for the nested command
     return replace(inputs, approve=inputs.approve + approvals)
