@@ -150,10 +150,8 @@ def configuration_schema(units: Sequence[UnitKind]) -> Schema:
 
 
 def _templated_fields(kind: str) -> tuple[str, ...]:
-    if kind in (
-        *kind_schemas.bundle_kinds(),
-        "Release",
-    ):  # Jinja renders the whole file of a Release, HelmChart and the like.
+    # Jinja renders the whole file of a Release, HelmChart and the like.
+    if kind in (*kind_schemas.bundle_kinds(), "Release"):
         return ("",)
     if kind == "ApplicationGroup":
         return ("/spec",)
