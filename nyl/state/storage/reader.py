@@ -27,12 +27,15 @@ from nyl.git.trees import TreeEntry
 from nyl.state.model.attestations import Attestations
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
+    Attempts,
     Data,
     DesiredUnit,
     EnvironmentRecord,
     Observation,
     ObservationType,
     ObservedUnit,
+    Receipt,
+    SecretRanges,
     StateRecord,
     Work,
 )
@@ -42,7 +45,6 @@ from nyl.state.model.snapshot import Transition
 from nyl.state.storage import codec
 from nyl.state.storage.cached_state import CachedState, Section, StateCache, TreeIds
 from nyl.state.storage.codec import Codec, Origin, check_environment, check_unit, corrupt
-from nyl.state.storage.stored_secrets import SecretCollector
 
 _T = TypeVar("_T")
 
@@ -79,6 +81,47 @@ class StateDocuments(Struct, frozen=True):
     promotions: Mapping[str, PromotionRecord] = {}
 
 
+class _SecretCollector(Struct, frozen=True):
+    """Adds the GitHub secrets in stored documents to `found`, so that a job can mask them in its logs.
+
+    Suppose that an output of `db` is a URL with a secret password. The receipt's `secret_ranges` say which characters
+    those are, so even a job that has not been given the secret can cut it out of the URL.
+    """
+
+    found: set[str]
+    _artifact_ranges: dict[str, tuple[tuple[int, int], ...]] = {}
+    """The positions from each receipt, by artifact digest. The artifact itself is read later, on demand."""
+
+    def collect(self, document: object) -> None:
+        """Add the secrets in a document, and in the documents that it contains."""
+        match document:
+            case DesiredUnit():
+                self._add(document.resolved_spec, document.secret_ranges)
+                self.collect(document.attempts)
+            case Attempts():  # the desired documents of earlier executions
+                for earlier in (document.succeeded, *document.versions):
+                    self.collect(earlier)
+            case ObservedUnit(receipt=Receipt() as receipt):
+                self._add(receipt.outputs, receipt.secret_ranges)
+                for name in receipt.artifact_secret_ranges.keys() & receipt.artifacts.keys():
+                    self._artifact_ranges[receipt.artifacts[name]] = receipt.artifact_secret_ranges[name]
+            case Checkpoint():
+                self.collect(document.observed)
+            case PromotionRecord():
+                self._add(document.plain_values, document.secret_ranges)
+
+    def collect_artifact(self, checksum: str, artifact: Data) -> None:
+        """Add the secrets in an artifact whose receipt was collected. `checksum` is the artifact's digest."""
+        if ranges := self._artifact_ranges.get(checksum):
+            self._add({checksum: artifact}, {checksum: ranges})  # `_add` pairs values and ranges by key.
+
+    def _add(self, values: Data, ranges: SecretRanges) -> None:
+        if ranges:
+            from nyl.core.masking import located_secrets
+
+            self.found.update([*located_secrets(values, ranges)])
+
+
 class DocumentReader:
     """Reads the documents of one environment. Raises NYL-STATE-CORRUPT and NYL-STATE-VERSION, with the file and commit.
 
@@ -89,7 +132,7 @@ class DocumentReader:
         self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths, secrets: set[str] | None = None
     ) -> None:
         self._objects = objects
-        self._secret_collector = SecretCollector(set() if secrets is None else secrets)
+        self._secret_collector = _SecretCollector(set() if secrets is None else secrets)
         self._parsed_yaml_cache = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])  # name and version
         self._environment = environment
         self._paths = paths
