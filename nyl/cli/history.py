@@ -38,7 +38,7 @@ def command(environment: str, unit: str | None, limit: int | None, output: str) 
     SOURCE is the commit to roll back to. Piped and JSON output also list the commit of nyl's state, for
     `nyl state show --revision`.
     """
-    from nyl.cli.shared.invocation import show_described
+    from nyl.cli.shared.query_output import show_described
     from nyl.engine.commands.state import past_transitions
     from nyl.engine.prepare.facts import read_facts
     from nyl.report.histories import history_text

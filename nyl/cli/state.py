@@ -259,7 +259,7 @@ def delete_command(
 @stored_output_option
 def show_command(environment: str, revision: str | None, output: str) -> "Exit":
     """Print an environment's stored state documents, keyed by path."""
-    from nyl.cli.shared.invocation import print_documents
+    from nyl.cli.shared.query_output import print_documents
     from nyl.engine.commands.state import stored_documents
 
     return print_documents("state-show", output, lambda workspace: stored_documents(workspace, environment, revision))

@@ -6,12 +6,9 @@ describes how to print it. For example:
     run_leased(lambda workspace: promote(workspace, request), View(Form.JSON), "promote")
 
 The last argument, `operation`, is the name that the report gives to the command. `run_operation` has two steps:
-`perform` calls `act`, and `present` prints the result. The other public functions wrap it:
-
-* `run_units`, `run_plan` and `run_leased` differ in how a signal, such as Ctrl-C, stops the work.
-  `run_unit_operation` and `run_state_operation` are shortcuts for the first and the last.
-* `show`, `show_described`, `list_items`, `print_value` and `print_documents` serve commands that only read, such as
-  `nyl get`. They take `find`, which returns plain data instead of a report, and `output`, the value of `-o`.
+`perform` calls `act`, and `present` prints the result. `run_units`, `run_plan` and `run_leased` wrap it, and differ in
+how a signal, such as Ctrl-C, stops the work. `run_unit_operation` and `run_state_operation` are shortcuts for the first
+and the last.
 """
 
 import sys
@@ -19,7 +16,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from itertools import chain, count
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from msgspec import Struct, field
 
@@ -40,23 +37,20 @@ from nyl.core.system import Surroundings, surroundings
 from nyl.core.tracing import hide_values
 from nyl.engine.model.events import Event, Listener, UnitOutput
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
-from nyl.engine.model.results import PRUNE, EnvironmentReport, Facts, Report, ReportKind
+from nyl.engine.model.results import PRUNE, EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.approvers import ApproverLookup
-from nyl.report.documents import json_text, report_document
-from nyl.report.listings import listing_text, plain_data
 from nyl.report.plain_progress import Arrangement, PlainProgress
 from nyl.report.printed_warnings import PrintedWarnings
 from nyl.report.progress import Progress, ProgressMode, progress_view, streams_output
 from nyl.report.report_files import Target
-from nyl.report.terminal import formatting_for, lines, one_line
+from nyl.report.terminal import formatting_for, one_line
 from nyl.report.text import report_chunks, without_streamed_output
 
 if TYPE_CHECKING:
     from nyl.engine.run.state_operations import StateOperation
 
 _UNIT_RESULT_KINDS = (ReportKind.RECONCILE, ReportKind.TEARDOWN, ReportKind.VERIFY)
-_Result = TypeVar("_Result")
 _Request = TypeVar("_Request", ReconcileRequest, TeardownRequest)
 
 
@@ -273,86 +267,6 @@ def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -
 def run_state_operation(operation: "StateOperation", act: Callable[[Workspace], Report], output: str) -> Exit:
     """Run a leased operation and print its report in the `-o` format."""
     return run_leased(act, View(Form(output), environment=operation.environment), operation.name)
-
-
-def show(
-    operation: str,
-    output: str,
-    find: Callable[[Workspace], _Result],
-    as_details: Callable[[_Result], dict[str, Any]],
-    as_text: Callable[[_Result], str],
-) -> Exit:
-    """Print the result of `find` as text, or as the `details` of a JSON report."""
-    results: list[_Result] = []  # stays empty if `find` raises an error
-
-    def act(workspace: Workspace) -> Report:
-        result = find(workspace)
-        results.append(result)
-        return Report(ReportKind.OPERATION, operation=operation, details=plain_data(as_details(result)))
-
-    view = View(Form(output), as_text=lambda _report: "".join(map(as_text, results)))
-    return run_operation(act, ReportKind.OPERATION, view, operation)
-
-
-def show_described(
-    operation: str,
-    output: str,
-    find: Callable[[Workspace], _Result],
-    as_details: Callable[[_Result], dict[str, Any]],
-    as_text: Callable[[_Result, Facts | None], str],
-    describe: Callable[[Workspace, _Result], Facts],
-) -> Exit:
-    """Like `show`, but on a terminal `as_text` also receives commit subjects, tags and authors from `describe`."""
-
-    def find_described(workspace: Workspace) -> tuple[_Result, Facts | None]:
-        result = find(workspace)
-        facts = describe(workspace, result) if View(Form(output)).is_interactive else None
-        return result, facts
-
-    return show(operation, output, find_described, lambda found: as_details(found[0]), lambda found: as_text(*found))
-
-
-def list_items(what: str, output: str, find: Callable[[Workspace], Sequence[Any]], nothing: str = "") -> Exit:
-    """Print records as a table, or as `details.<what>` in JSON. An empty table prints `nothing`, or "no <what>"."""
-    nothing = nothing or f"no {what}"
-    return show(f"get-{what}", output, find, lambda items: {what: items}, lambda items: listing_text(items, nothing))
-
-
-def print_value(operation: str, output: str, find: Callable[[Workspace], Any]) -> Exit:
-    """Print a string raw unless `output` is json, and other values as JSON.
-
-    Control characters in raw strings are escaped on a terminal only.
-    """
-
-    def text(value: Any) -> str:
-        if not isinstance(value, str) or output == Form.JSON:
-            return json_text(value)
-        return "".join(f"{line}\n" for line in lines(value)) if stdout_is_a_terminal() else f"{value}\n"
-
-    return _print_text(operation, Form(output), find, text)
-
-
-def print_documents(operation: str, output: str, find: Callable[[Workspace], Mapping[str, Any]]) -> Exit:
-    """Print stored documents as YAML or JSON."""
-    from nyl.core.yaml.io import dump
-
-    as_json = output == Form.JSON
-    return _print_text(operation, Form.JSON if as_json else Form.TEXT, find, json_text if as_json else dump)
-
-
-def _print_text(operation: str, form: Form, find: Callable[[Workspace], Any], as_text: Callable[[Any], str]) -> Exit:
-    """Print only the result of `find`, even with `-o json`. If `find` fails, `-o json` prints the error's report."""
-    texts: list[str] = []
-
-    def act(workspace: Workspace) -> Report:
-        texts.append(as_text(find(workspace)))
-        return Report(ReportKind.OPERATION, operation=operation)
-
-    def stdout(report: Report) -> str:
-        fallback = json_text(report_document(report)) if form is Form.JSON else ""
-        return "".join(texts) or fallback
-
-    return run_operation(act, ReportKind.OPERATION, View(as_text=stdout), operation)
 
 
 def _progress(view: View, process: Surroundings) -> Progress:
