@@ -14,17 +14,14 @@ An *operation* is a method of the driver, such as `execute`, and a *tool* is a p
     with_fault   with a `ToolFault` injected into one tool call
 """
 
-import contextlib
-import io
 import shutil
-import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import TypeVar, cast
 
 from msgspec import Struct
 
@@ -33,6 +30,7 @@ from nyl.core.masking import Masker
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.units.admission import base_variables
+from nyl.units.conformance.activity import monitor_activity
 from nyl.units.context import UnitContext, private_folder
 from nyl.units.driver import (
     Capability,
@@ -48,9 +46,6 @@ from nyl.units.driver import (
 from nyl.units.outcomes import NotApplied, Planned, Removed, Succeeded, Verified
 
 _HANGING_COMMAND = ("/bin/sh", "-c", "echo at work >&2; exec sleep 3600")
-_SPAWN_EVENTS = frozenset({"subprocess.Popen", "os.system", "os.posix_spawn", "os.exec"})
-_PROCESS_RUNNER_PACKAGES = ("nyl.core.", "nyl.git.")
-_HOOK_INSTALLED = "_nyl_conformance_listens"
 _NO_RECEIPT = ReceiptFacts()
 _NEW_TEARDOWN = TeardownOrder()
 _Outcome = TypeVar("_Outcome")
@@ -262,61 +257,3 @@ def trial_steps(driver: Driver, unit: ResolvedUnit, receipt: ReceiptFacts) -> It
         (Removed,),
         has_effects=True,
     )
-
-
-class ActivityMonitor:
-    """Records unsupervised activity: processes and output that bypass `context.run`."""
-
-    def __init__(self) -> None:
-        self.started: list[str] = []
-        self.printed = io.StringIO()
-
-    def problems(self) -> list[str]:
-        """Describe the activity that nyl cannot supervise or mask."""
-        problems = [f"starts {program} without context.run" for program in dict.fromkeys(self.started)]
-        if self.printed.getvalue():
-            problems.append("prints directly to stdout or stderr, which bypasses masking")
-        return problems
-
-
-_monitors: list[ActivityMonitor] = []
-"""The active monitors, innermost last."""
-
-
-@contextmanager
-def monitor_activity() -> Iterator[ActivityMonitor]:
-    """Record the processes that any thread starts and the text that it prints, until the block ends."""
-    _install_audit_hook()
-    monitor = ActivityMonitor()
-    _monitors.append(monitor)
-    try:
-        with contextlib.redirect_stdout(monitor.printed), contextlib.redirect_stderr(monitor.printed):
-            yield monitor
-    finally:
-        _monitors.remove(monitor)
-
-
-def _install_audit_hook() -> None:
-    # Audit hooks cannot be removed, so install only one. It is inactive between trials.
-    if not hasattr(sys, _HOOK_INSTALLED):
-        setattr(sys, _HOOK_INSTALLED, True)
-        sys.addaudithook(_audit)
-
-
-def _audit(event: str, arguments: tuple[Any, ...]) -> None:
-    if _monitors and event in _SPAWN_EVENTS and not _is_supervised():
-        program = arguments[0]
-        if event == "subprocess.Popen":
-            executable, argv = arguments[:2]
-            program = executable or argv
-        _monitors[-1].started.append(str(program))
-
-
-def _is_supervised() -> bool:
-    """Return whether one of nyl's process runners is on the call stack."""
-    frame = sys._getframe()
-    while frame is not None:
-        if str(frame.f_globals.get("__name__", "")).startswith(_PROCESS_RUNNER_PACKAGES):
-            return True
-        frame = frame.f_back  # type: ignore[assignment]
-    return False
