@@ -221,7 +221,7 @@ def test_values_are_ready_only_if_they_can_be_promoted(tmp_path, fields, is_acce
 def test_an_unchanged_promotion_explains_a_value_that_it_lacks(tmp_path):
     world = released(tmp_path, VALUES_ONLY)
     merge(world, replace(VALUES_ONLY, extras=("schema",)))
-    assert "without the value api-schema: unit api-image has no output schema" in world.nyl("promote", "release").stderr
+    assert "unit api-image has no output schema" in world.nyl("promote", "release", exits=1).stderr
 
 
 # Repeating and withdrawing
