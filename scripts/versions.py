@@ -15,6 +15,7 @@ COMMITS = {
     "0.10.0": "0b846fe749143d908ca68ac192d8c8f122835225",
     "0.11.0": "bcd2184883224fd3bf40a36eae4b269e96977b94",
     "0.12.0": "2854bf99197018bb39cfd106a36d39621d7396b4",
+    "0.13.0": "2c7517cd30181dedd9ea5e16b779a082668530d5",
 }
 RELEASES = tuple(COMMITS)
 """The versions, oldest first."""

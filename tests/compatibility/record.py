@@ -1,7 +1,7 @@
 """Record the compatibility fixture of a release, with a virtual environment that contains that release.
 
     scripts/tools --system
-    .venv/bin/python -m tests.compatibility.record 0.12.0 RELEASE_VENV
+    .venv/bin/python -m tests.compatibility.record 0.13.0 RELEASE_VENV
 
 For a new release, first add its commit to scripts/versions.py, and a scenario for each new kind of stored data. Also
 run record_projects.py and record_signatures.py.

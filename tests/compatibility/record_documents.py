@@ -7,10 +7,9 @@ from pathlib import Path
 from types import UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
-from nyl.state.documents import ConditionState, DesiredUnit
-
 from nyl.core.clock import Instant
-from nyl.state import codec
+from nyl.state.model.documents import ConditionState, DesiredUnit
+from nyl.state.storage import codec
 
 UNKNOWN = {"futureField": {"list": [1, None]}}
 DIGESTS = ("execution_key", "digest", "receipts", "values")
@@ -50,8 +49,7 @@ def main(directory: Path) -> None:
     for name, each in vars(codec).items():
         if not isinstance(each, codec.Codec):
             continue
-        # 0.1.0+4db1baa has a decoding function for each kind, and later releases have a type.
-        document = sample(getattr(each, "document_type", None) or get_type_hints(each.from_fields)["return"])
+        document = sample(each.document_type)
         (directory / f"{name.lower()}.yaml").write_bytes(codec.encode(each, document))
         if each in (codec.LEASE, codec.RUN):
             (directory / f"{name.lower()}.json").write_bytes(codec.encode_short(each, document))

@@ -1,6 +1,6 @@
 """Record a release's smaller projects, each in a subdirectory of its fixture. Without names, record all of them.
 
-    .venv/bin/python -m tests.compatibility.record_projects 0.12.0 RELEASE_VENV [PROJECT]...
+    .venv/bin/python -m tests.compatibility.record_projects 0.13.0 RELEASE_VENV [PROJECT]...
 
 Give a new scenario its own project: a test restores it faster than the large project of record.py.
 """

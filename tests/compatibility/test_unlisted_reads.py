@@ -5,18 +5,18 @@ from pathlib import Path
 import pytest
 
 from tests.compatibility.record_unlisted_reads import SCRIPT
-from tests.compatibility.snapshot import FIXTURE, released_code, restore
+from tests.compatibility.snapshot import released_code, restore, since
 from tests.support.worlds.world import World
 
 CODE = "NYL-INPUT-UNLISTED"
 NAMES = ["VERSION", "sql/*"]
-RECORDED = sorted(path.parent.name for path in FIXTURE.glob("*/unlisted-reads"))
-"""Includes the version in development, which `RELEASES` does not."""
+
+pytestmark = pytest.mark.parametrize("release", since("0.13.0"))
 
 
-@pytest.fixture(params=RECORDED)
-def world(tmp_path: Path, request: pytest.FixtureRequest) -> World:
-    return restore(tmp_path, f"{request.param}/unlisted-reads")
+@pytest.fixture
+def world(tmp_path: Path, release: str) -> World:
+    return restore(tmp_path, f"{release}/unlisted-reads")
 
 
 @pytest.fixture(scope="module")
