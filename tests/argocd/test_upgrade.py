@@ -12,7 +12,7 @@ from tests.support.servers.argocd import ARGO
 from tests.support.servers.http_git import serve
 from tests.support.worlds.rollouts import BOOTSTRAP, RolloutWorld, deployment
 
-PAGE = "UPGRADING-OLDER.md"
+PAGE = "CHANGELOG.md"
 CATALOG, WEB, DB = "old-catalog", "old-web", "old-db"
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 SHOW_CATALOG = f"git -C ../origin.git show deploy:old/_nyl/catalog/application.argoproj.io/argocd/{CATALOG}.yaml"

@@ -18,7 +18,7 @@ from tests.support.worlds.world import World
 
 pytestmark = pytest.mark.slow
 
-PAGES = ("docs/project/upgrading.md", "UPGRADING-OLDER.md")
+PAGES = ("docs/project/upgrading.md", "CHANGELOG.md")
 NOTES = "".join((ROOT / page).read_text("utf-8") for page in PAGES)
 
 

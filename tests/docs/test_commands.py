@@ -12,9 +12,7 @@ from nyl.cli.root import root
 from tests.core.test_fixes import literal_fixes
 
 ROOT = Path(__file__).parents[2]
-PAGES = sorted(
-    [ROOT / "README.md", ROOT / "UPGRADING-OLDER.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")]
-)
+PAGES = sorted([ROOT / "README.md", ROOT / "CHANGELOG.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")])
 _BLOCK = re.compile(r"^ *```(?:sh|shell|console)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _CALL = re.compile(r"(?:^|[|;&(]|\$ )\s*(nyl [^|;&)\n]+)", re.MULTILINE)
 _NAMED = re.compile(r"`(nyl [^`]+)`")

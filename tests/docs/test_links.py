@@ -38,7 +38,7 @@ def resolves(page: Path, link: str) -> bool:
 
 
 def test_the_navigation_lists_exactly_the_manuals_pages() -> None:
-    listed = re.findall(r"\S+\.md\b", (ROOT / "mkdocs.yml").read_text("utf-8"))
+    listed = re.findall(r"\S+\.md\b", (ROOT / "mkdocs.yml").read_text("utf-8").partition("\nnav:")[2])
     assert sorted(ROOT / "docs" / name for name in listed) == sorted(ROOT.glob("docs/**/*.md"))
 
 
