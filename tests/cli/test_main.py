@@ -54,7 +54,7 @@ def test_an_end_of_file_inside_nyl_is_not_an_interruption(tmp_path: Path, monkey
 def test_an_interrupt_during_startup_leaves_no_half_loaded_library() -> None:
     script = "import sys; import nyl.cli.main; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
-    assert {name for name in loaded if name.startswith(("nyl.", "click"))} == {"nyl._moved", "nyl.cli", "nyl.cli.main"}
+    assert {name for name in loaded if name.startswith(("nyl.", "click"))} == {"nyl.cli", "nyl.cli.main"}
 
 
 @pytest.mark.slow
@@ -96,7 +96,6 @@ def test_version_and_help_import_nothing_heavy(tmp_path: Path) -> None:
         imported = {line.rpartition("|")[2].strip() for line in ended.stderr.splitlines()}
         ours = {name for name in imported if name.startswith("nyl.")}
         assert ours == {
-            "nyl._moved",
             "nyl.cli",
             "nyl.cli.main",
             "nyl.cli.root",

@@ -4,7 +4,7 @@
     .venv/bin/python -m tests.compatibility.record 0.13.0 RELEASE_VENV
 
 For a new release, first add its commit to scripts/versions.py, and a scenario for each new kind of stored data. Also
-run record_projects.py and record_signatures.py.
+run record_projects.py.
 
 Record again only to cover more cases, and never with unreleased code: users have the data that the release wrote.
 """
@@ -74,7 +74,7 @@ SCHEMAS = (
     "AppProjectDefinition ApplicationGroup ArgoCDInstance Cluster Command DeploymentTarget Environment "
     "EnvironmentGroup GitRepository HelmChart KubernetesPublication Kustomize OciImage OpenTofu Policy PromotionPath "
     "Release RemoteManifest Terraform OperationReport PlanReport ReconcileReport StatusReport TeardownReport "
-    "ValidateReport VerifyReport"
+    "ValidateReport VerifyReport EnvironmentTemplate"
 )
 REPORTS = (
     "status -e lifecycle",
@@ -91,10 +91,15 @@ REPORTS = (
     "get states -e testing",
     "lease show -e staging",
     "state check -e staging",
+    "status -e attempted",
+    "status -e twinned",
+    "status -e outdated",
+    "status -e pr-7",
+    "status -e patched",
+    "get unit orders -e claiming",
+    "status -e trial",
 )
 """Commands that write no state and need no deployment tool."""
-REPORTS_SINCE_0_3 = ("status -e attempted", "status -e twinned", "status -e outdated", "status -e pr-7")
-REPORTS_SINCE_0_4 = ("status -e patched", "get unit orders -e claiming", "status -e trial")
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {value: '%s'}\n"
 
 
@@ -113,7 +118,6 @@ def main(release: str, venv: Path) -> None:
         keys = {unit: each["executionKey"] for unit, each in world.plan().environment()["units"].items()}
         (fixture / "execution-keys.json").write_text(json.dumps(keys, indent=2) + "\n")
         if release in since("0.1.0+fc6d777"):
-            subprocess.run([python, "-I", scripts / "record_surface.py", fixture / "surface.json"], check=True)
             record_promotion(world)
             record_teardowns(world)
             record_plan(world, states, fixture)
@@ -134,6 +138,8 @@ def main(release: str, venv: Path) -> None:
         if release in since("0.2.0"):
             # The plan comment applies only to the last commit.
             record_destructions(world, states, fixture)
+        if release in since("0.13.0"):
+            subprocess.run([python, "-I", scripts / "record_surface.py", fixture / "surface.json"], check=True)
             record_interface(world, release)
         save(world, release)
         record_workflows(world, release)
@@ -495,17 +501,10 @@ def record_terragrunt(world: World, states: StateServer, fixture: Path) -> None:
 def record_interface(world: World, release: str) -> None:
     """Keep the schemas' fields, the reports' exit codes and keys, and the installed hook."""
     fixture = FIXTURE / release
-    kinds = SCHEMAS.split()
-    commands = list(REPORTS)
-    if release in since("0.3.0"):
-        kinds.append("EnvironmentTemplate")
-        commands += REPORTS_SINCE_0_3
-    if release in since("0.4.0"):
-        commands += REPORTS_SINCE_0_4
-    schemas = {kind: sorted(schema_fields(world.nyl("schema", kind).json)) for kind in kinds}
+    schemas = {kind: sorted(schema_fields(world.nyl("schema", kind).json)) for kind in SCHEMAS.split()}
     (fixture / "schemas.json").write_text(json.dumps(schemas, indent=1) + "\n")
     reports = {}
-    for command in commands:
+    for command in REPORTS:
         report = world.report(*command.split(), exits=None)
         reports[command] = {"exitCode": report.code, "keys": sorted(set(document_fields(report.json)))}
     (fixture / "reports.json").write_text(json.dumps(reports, indent=1) + "\n")

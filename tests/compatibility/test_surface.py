@@ -1,4 +1,4 @@
-"""Each release's commands, flags, codes, JSON keys, resource fields, Action, hook and Python names still work."""
+"""The commands, flags, codes, JSON keys, resource fields, Action, hook and Python API since 0.13.0 still work."""
 
 import importlib
 import json
@@ -19,10 +19,10 @@ from tests.compatibility.snapshot import FIXTURE, since
 from tests.support.worlds.world import World
 
 ROOT = Path(__file__).parents[2]
-since_0_2 = pytest.mark.parametrize("release", since("0.2.0"))
+since_0_13 = pytest.mark.parametrize("release", since("0.13.0"))
 
 
-@pytest.fixture(params=since("0.1.0+fc6d777"))
+@pytest.fixture(params=since("0.13.0"))
 def surface(request: pytest.FixtureRequest) -> dict[str, Any]:
     return json.loads((FIXTURE / request.param / "surface.json").read_bytes())
 
@@ -47,7 +47,6 @@ def test_action_inputs_and_outputs_still_exist(surface: dict[str, Any]) -> None:
         assert set(names.split()) <= action[section].keys()
 
 
-@pytest.mark.filterwarnings("ignore:nyl.* has moved to:DeprecationWarning")
 def test_public_functions_and_classes_still_import(surface: dict[str, Any]) -> None:
     names = ((path, name) for path, names in surface["python"].items() for name in names.split())
 
@@ -59,12 +58,12 @@ def test_resource_and_report_schemas_keep_their_fields(tmp_path: Path) -> None:
     world = World(tmp_path)
     current = cache(lambda kind: schema_fields(world.nyl("schema", kind).json))
 
-    for release in since("0.2.0"):
+    for release in since("0.13.0"):
         for kind, fields in json.loads((FIXTURE / release / "schemas.json").read_bytes()).items():
             assert set(fields) <= current(kind), (release, kind)
 
 
-@since_0_2
+@since_0_13
 def test_reports_keep_their_exit_codes_and_keys(world: World, release: str) -> None:
     for command, recorded in json.loads((FIXTURE / release / "reports.json").read_bytes()).items():
         report = world.report(*command.split(), exits=recorded["exitCode"])
@@ -72,7 +71,7 @@ def test_reports_keep_their_exit_codes_and_keys(world: World, release: str) -> N
 
 
 @pytest.mark.slow
-@since_0_2
+@since_0_13
 @pytest.mark.parametrize("python", [sys.executable, "/uninstalled"], ids=["upgraded-in-place", "found-on-path"])
 def test_an_installed_hook_checks_a_push(tmp_path: Path, release: str, python: str) -> None:
     hook = (FIXTURE / release / "pre-push").read_text()

@@ -23,6 +23,6 @@ def test_the_rules_package_lists_every_module():
 
 
 def test_public_classes_have_distinct_names():
-    modules = (path for path in (ROOT / "nyl").rglob("*.py") if path.name != "_released.py")
+    modules = (ROOT / "nyl").rglob("*.py")
     names = Counter(name for path in modules for name in re.findall(r"(?m)^class ([A-Z]\w*)", path.read_text("utf-8")))
     assert [name for name, count in names.items() if count > 1] == []

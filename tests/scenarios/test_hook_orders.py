@@ -18,7 +18,7 @@ NYL = "nyl hooks install"
 TRACES = {LFS: "run_command: git-lfs pre-push", PRE_COMMIT: "Passed", NYL: "for refs/heads/main: valid"}
 ORDERS = [order for order in product(TRACES, repeat=4) if len(set(order)) == len(TRACES)]
 CHECK = "{id: check, name: check, entry: 'true', language: system, always_run: true}"
-RELEASED_HOOK = Path(__file__).parents[1] / "compatibility/fixture/0.9.0/pre-push"
+RELEASED_HOOK = Path(__file__).parents[1] / "compatibility/fixture/0.13.0/pre-push"
 
 
 @pytest.fixture

@@ -2,12 +2,14 @@
 
 import pytest
 
-from nyl._released import manual_approval_reason, missing_approval_reason
 from nyl.core.structs import replace
+from nyl.engine.model.stops import Cause
 from nyl.engine.rules.approvals import (
     ApprovalSubject,
     approval_covers,
+    approval_stop,
     approve_option,
+    missing_approval,
 )
 from nyl.engine.rules.permissions import Consent
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
@@ -51,7 +53,8 @@ ANOTHER = Consent(OTHER_KEY)
 def test_the_blockers_of_an_execution_or_teardown(
     subject: ApprovalSubject, approval: Consent | None, need: str, lacks: str
 ) -> None:
-    found = missing_approval_reason(subject, approval, need)
+    stop = missing_approval(subject, approval, approval_stop(Cause.APPROVAL, need) if need else None)
+    found = stop.text if stop else ""
     assert lacks in found
     assert bool(found) is bool(lacks)
 
@@ -86,8 +89,3 @@ def test_the_option_that_approves_matches_the_policy(
     policy: ApprovalPolicy | None, digest: str | None, option: str
 ) -> None:
     assert approve_option("db", policy, digest) == option
-
-
-def test_only_a_policy_requires_a_manual_approval() -> None:
-    assert manual_approval_reason(BY_KEY) == "it needs an approval (approval: manual)"
-    assert manual_approval_reason(None) == ""

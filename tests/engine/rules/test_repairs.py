@@ -4,15 +4,15 @@ from collections.abc import Callable
 
 import pytest
 
-from nyl._released import missing_approval_reason
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.commands.recovery_changes import accept, retry
 from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts, condition_checkpoint, receipt_checkpoint
+from nyl.engine.model.stops import Cause
 from nyl.engine.removal.teardown_results import teardown_checkpoint
-from nyl.engine.rules.approvals import ApprovalSubject, approval_covers
+from nyl.engine.rules.approvals import ApprovalSubject, approval_covers, approval_stop, missing_approval
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.exec_repairs import (
     describe_repair,
@@ -263,7 +263,8 @@ def test_an_approval_of_a_REPAIRED_counts_only_with_a_digest() -> None:
     subject = ApprovalSubject(KEY, repaired=True)
     assert not approval_covers(subject, Consent(KEY))
     assert approval_covers(subject, Consent(KEY, DIGEST))
-    assert missing_approval_reason(subject, Consent(OTHER_KEY, DIGEST), repair_approval_reason(REPAIR))
+    need = approval_stop(Cause.APPROVAL, repair_approval_reason(REPAIR))
+    assert missing_approval(subject, Consent(OTHER_KEY, DIGEST), need)
 
 
 def test_a_repair_overrules_what_the_unit_declares() -> None:

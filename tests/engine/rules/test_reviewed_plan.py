@@ -4,7 +4,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from nyl._released import change_limit, limit_violation
 from nyl.core.canonical import digest, keyed_digest
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
@@ -19,7 +18,6 @@ from nyl.engine.rules.reviewed_plan import (
     ShownUnit,
     _Preview,
     after_producers,
-    as_permission,
     incarnation_digest,
     limit_teardown_to_shown,
     review_deletion,
@@ -211,14 +209,6 @@ def test_a_routine_replacement_counts_as_an_update(limit, is_covered):
         assert (check_change(Planned("", "new", (), (change,), values={}), limit) is None) is is_covered
 
 
-def test_the_released_form_of_a_limit_still_applies():
-    assert _covered(change_limit(non_destructive=True, approved="new")) == HARMLESS
-    assert _covered(change_limit(approved="old")) == set()
-    assert as_permission("old") == change_limit(approved="old")
-    assert as_permission(None) == Permission()
-    assert as_permission(BEHIND) == BEHIND
-
-
 @table(
     "permission, needs_plan",
     {
@@ -258,7 +248,7 @@ KEEPS = Planned("changes", "new", ())
     },
 )
 def test_a_plan_without_resource_actions_is_limited_too(limit, planned, stops):
-    assert bool(limit_violation(limit, planned)) is stops
+    assert bool(check_change(planned, limit)) is stops
 
 
 @table(

@@ -2,8 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from nyl._released import refs_named
-from nyl.git.local_refs import checked_out, refs_below
+from nyl.git.local_refs import checked_out, list_refs, refs_below
 from nyl.git.remote.local import EmbeddedRemote, LocalCopy, Offline
 from nyl.git.remote.mirrors import mirror, persistent_mirror
 from nyl.git.remote.remotes import Remote
@@ -34,7 +33,7 @@ def test_refs_that_are_not_here_show_what_was_seen(scene: Scene) -> None:
     repository = scene.open()
     store = copy(repository, {STATE: scene.first})
     assert store.fetch(STATE, OTHER) == {STATE: scene.first}
-    assert refs_named(repository, (STATE,)) == {}
+    assert list_refs(repository, STATE) == {}
 
 
 def test_a_push_moves_a_ref_from_what_it_showed(scene: Scene) -> None:
@@ -44,7 +43,7 @@ def test_a_push_moves_a_ref_from_what_it_showed(scene: Scene) -> None:
     _, second = chain(scene, 1)
     assert not store.push([RefUpdate(STATE, second, second)]).accepted
     assert store.push([RefUpdate(STATE, second, scene.first)]).accepted
-    assert refs_named(repository, (STATE,)) == {STATE: second} == store.fetch(STATE)
+    assert list_refs(repository, STATE) == {STATE: second} == store.fetch(STATE)
 
 
 def test_refs_that_are_behind_show_what_was_seen(scene: Scene) -> None:
@@ -68,7 +67,7 @@ def test_refs_are_found_whether_packed_or_not(scene: Scene, packed: bool) -> Non
     if packed:
         scene.git("pack-refs", "--all")
     repository = scene.open()
-    assert refs_named(repository, (STATE, OTHER)) == {STATE: scene.first}
+    assert list_refs(repository, STATE, OTHER) == {STATE: scene.first}
     assert refs_below(repository, "refs/heads/nyl") == {"dev/desired": scene.first}
     assert refs_below(repository, "refs/heads/ny") == {}
 

@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from nyl._released import keep_looking, look
 from nyl.units.outcomes import Removed, Waiting
 from tests.support.environment import SYSTEM_PATH
 from tests.support.kubernetes.argocd import Applications
@@ -184,11 +183,3 @@ def test_observations_are_recorded_before_the_second_phase(
         ]
     )
     assert bench.down(OBSERVE) == Removed(confirmed=GONE)
-
-
-def test_the_functions_of_earlier_releases_keep_their_arguments(bench, cluster):
-    bench.context.variables = {**bench.context.variables, "KUBECONFIG": str(bench.kubeconfig)}
-    cluster.delete("api")
-    assert look(bench.context, CONTEXT, ["argocd/api", "argocd/web"]).left == ("argocd/web",)
-    gone = keep_looking(bench.context, CONTEXT, ["argocd/api"], 20)
-    assert (gone.left, gone.problem) == ((), "")
