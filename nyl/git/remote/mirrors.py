@@ -8,7 +8,7 @@ functions returns a `Remote`, and uses the persistent mirror if there is one:
     offline_mirror      reading earlier fetches, for `--offline`    opens the cached mirror, or the project's repository
     persistent_mirror   storing unpushed state, for `--local`       creates one, as a copy of the cached mirror
 
-Mirrors are managed through GitPython's command API. Its `Repo` class is unsuitable because it reads the GIT_* variables
+Mirrors are fetched through GitPython's command API. Its `Repo` class is unsuitable because it reads the GIT_* variables
 that Git sets for a hook, and its `Remote.fetch` depends on FETCH_HEAD, which concurrent fetches overwrite.
 """
 
@@ -100,12 +100,13 @@ def _create(project: Repository, url: str, git_dir: Path, object_format: str, co
     """Create a bare repository atomically, with the refs of `copy_from` if that repository exists."""
     staging = Path(tempfile.mkdtemp(prefix=f"{git_dir.name}.", dir=git_dir.parent))
     try:
-        git = _gitpython(_open(project, url, staging, object_format).with_gitpython().checked)
+        repository = _open(project, url, staging, object_format)
         # Ignore the user's template and ref format. nyl can remove a killed fetch's locks only if refs are files.
-        git(c="init.defaultRefFormat=files").init(
-            bare=True, template="", object_format=object_format, initial_branch="none"
-        )
+        options = ("--bare", "--template=", f"--object-format={object_format}", "--initial-branch=none")
+        # GitPython 3.3 rejects --template, and 3.2 lacks the keyword that allows it, so nyl starts this command itself.
+        repository.checked("-c", "init.defaultRefFormat=files", "init", *options)
         if copy_from and (copy_from / "HEAD").exists():
+            git = _gitpython(repository.with_gitpython().checked)
             git.fetch("--", str(copy_from), "+refs/*:refs/*", quiet=True, no_tags=True, update_shallow=True)
         staging.rename(git_dir)
     finally:

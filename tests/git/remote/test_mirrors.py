@@ -1,5 +1,6 @@
 """Repositories that nyl fetches other repositories into."""
 
+import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -7,7 +8,7 @@ from typing import Any
 import git
 import pytest
 
-from nyl.git.remote.mirrors import mirror
+from nyl.git.remote.mirrors import mirror, persistent_mirror
 from nyl.git.remote.remotes import Remote
 from tests.git.building import Scene
 
@@ -52,7 +53,21 @@ def test_gitpython_runs_the_commands_of_mirrors_only(
     Remote(scene.open(), "origin").fetch("refs/heads/main")
     assert not arguments
     fetched(scene, tmp_path / "cache", str(scene.origin))
-    assert {"ls-remote", "init", "fetch", "for-each-ref"} <= arguments
+    assert {"ls-remote", "fetch", "for-each-ref"} <= arguments
+
+
+def test_gitpython_accepts_the_options_of_every_command(
+    scene: Scene, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project, cache, url = scene.open(), tmp_path / "cache", str(scene.origin)
+    # With a variable to unset, the command would start with `env -u`, and GitPython would not check it.
+    for name in os.environ.keys() - project.gateway.variables.keys():
+        monkeypatch.delenv(name)
+    assert not project.gateway.unset
+
+    mirror(project, cache, url).fetch("refs/heads/main")
+
+    assert persistent_mirror(project, cache, url).repository.checked("cat-file", "-t", scene.first).strip() == b"commit"
 
 
 def test_the_process_environment_does_not_redirect_a_mirror(
