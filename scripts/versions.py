@@ -20,6 +20,9 @@ COMMITS = {
 RELEASES = tuple(COMMITS)
 """The versions, oldest first."""
 
+RELEASE_CONSTRAINT = "GitPython<3.3"
+"""With a newer GitPython, the releases up to 0.13.0 cannot open a second repository."""
+
 
 def revision_of(name: str) -> str:
     """Return the commit of a released version. Any other name is already a Git revision."""

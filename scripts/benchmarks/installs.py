@@ -3,18 +3,20 @@
 import subprocess
 import sys
 import venv
+from collections.abc import Sequence
 from pathlib import Path
 
-from scripts.versions import revision_of
+from scripts.versions import RELEASE_CONSTRAINT, revision_of
 
 ROOT = Path(__file__).parents[2]
 
 
-def install_nyl(folder: Path, source: Path = ROOT) -> Path:
+def install_nyl(folder: Path, source: Path = ROOT, constraints: Sequence[str] = ()) -> Path:
     """Install the source tree into `folder/venv`, and return the executable."""
     venv.create(folder / "venv", with_pip=True)
     python = folder / "venv" / "bin" / "python"
-    subprocess.run([python, "-m", "pip", "install", "-q", "--disable-pip-version-check", source], check=True)
+    pip = [python, "-m", "pip", "--disable-pip-version-check"]
+    subprocess.run([*pip, "install", "-q", source, *constraints], check=True)
     return python.parent / "nyl"
 
 
@@ -26,4 +28,4 @@ def install_release(folder: Path, release: str) -> Path:
     source = folder / "source"
     source.mkdir(parents=True)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
-    return install_nyl(folder, source)
+    return install_nyl(folder, source, [RELEASE_CONSTRAINT])

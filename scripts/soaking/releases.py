@@ -6,7 +6,7 @@ import sys
 import venv
 from pathlib import Path
 
-from scripts.versions import RELEASES, revision_of
+from scripts.versions import RELEASE_CONSTRAINT, RELEASES, revision_of
 
 _ROOT = Path(__file__).resolve().parents[2]
 
@@ -58,8 +58,9 @@ def _install(revision: str, directory: Path) -> None:
     pip = [sys.executable, "-m", "pip", "--python", str(directory / ".venv/bin/python"), "--disable-pip-version-check"]
     # The first release has no lock file. pip cannot check hashes and install a directory in one call.
     # Without --no-deps, pip 23.0 rejects a dependency with an extra, such as `pyjwt[crypto]`, as unpinned.
-    pinned = [["--no-deps", "-r", "requirements.lock"]] if (directory / "requirements.lock").exists() else []
-    for arguments in (*pinned, ["-e", "."]):
+    has_lock = (directory / "requirements.lock").exists()
+    dependencies = ["--no-deps", "-r", "requirements.lock"] if has_lock else [RELEASE_CONSTRAINT]
+    for arguments in (dependencies, ["-e", "."]):
         done = subprocess.run([*pip, "install", *arguments], cwd=directory, capture_output=True, text=True, check=False)
         if done.returncode != 0:
             raise ReleaseError(f"pip cannot install {revision}:\n{done.stderr.strip()}")
