@@ -8,14 +8,6 @@ from msgspec import Struct
 _SHOWN = 12
 _VOWELS = tuple("AEIOUaeiou")
 
-_BOM = b"\xef\xbb\xbf"
-_OTHER_ENCODINGS = {
-    b"\xff\xfe\x00\x00": "UTF-32",
-    b"\x00\x00\xfe\xff": "UTF-32",
-    b"\xff\xfe": "UTF-16",
-    b"\xfe\xff": "UTF-16",
-}
-
 _MOVES = re.compile(r"\x1b(\[[0-9;:?<=>!]*[ -/]*[@-ln-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[()][A-Z0-9]|[=>78A-Z])")
 """Matches terminal escape sequences other than colours, such as `ESC[2K`, which erases a line.
 
@@ -31,7 +23,7 @@ _NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 
 
 class TextProblem(Struct, frozen=True):
-    """An encoding error: its one-based line and a clause such as `it is encoded in UTF-16`."""
+    """An encoding error: its one-based line and a clause such as `it is not valid UTF-8 (byte 0xe9)`."""
 
     line: int
     reason: str
@@ -87,19 +79,24 @@ def nearest(word: str, known: Iterable[str]) -> str | None:
 
 
 def text_problem(data: bytes) -> TextProblem | None:
-    """Return the first encoding error, or None for UTF-8 text with or without a byte-order mark."""
-    for mark, encoding in _OTHER_ENCODINGS.items():
-        if data.startswith(mark):
-            return TextProblem(1, f"it is encoded in {encoding}")
-    text = data.removeprefix(_BOM)
-    try:
-        text.decode()
-    except UnicodeDecodeError as error:
-        return TextProblem(_line(text, error.start), f"it is not valid UTF-8 (byte {text[error.start]:#04x})")
-    if b"\0" in text:
+    """Return why the data is not UTF-8 text, or None if it is. A byte-order mark is accepted."""
+    if b"\0" in data:
         reason = "it contains a NUL character, so it may be UTF-16 or binary"
-        return TextProblem(_line(text, text.index(b"\0")), reason)
+        return TextProblem(_line(data, data.index(b"\0")), reason)
+    try:
+        data.decode()
+    except UnicodeDecodeError as error:
+        return TextProblem(_line(data, error.start), f"it is not valid UTF-8 (byte {data[error.start]:#04x})")
     return None
+
+
+def without_nuls(data: bytes) -> bytes:
+    """Prepare a file for a keyword search, such as for `apiVersion`.
+
+    UTF-16 pads each ASCII character with a NUL. The search would miss such a file, and nyl would skip it silently
+    instead of reporting its encoding.
+    """
+    return data.replace(b"\0", b"")
 
 
 def without_moves(text: str) -> str:

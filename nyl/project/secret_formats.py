@@ -18,12 +18,11 @@ from nyl.core.text import text_problem
 from nyl.core.tool_result import UNREADABLE_SECRETS
 
 _DOTENV = re.compile(
-    rb"""
-    (?:\xef\xbb\xbf)?                       # a byte-order mark
+    r"""
     (?:\s|\#[^\n]*\n)*                      # blank lines and comments
     (?:export[ \t]+)? [\w.-]+ [ \t]* =      # KEY= or export KEY=
     """,
-    re.VERBOSE,
+    re.VERBOSE | re.ASCII,
 )
 _QUOTED_VALUE = re.compile(r"""[^=]*=[^\S\n]*(["'])((?:\\.|(?!\1)[^\\])*)\1""", re.DOTALL)
 """Matches `KEY="value"` or `KEY='value'`, and captures the quote and the text inside the quotes."""
@@ -39,8 +38,11 @@ def secret_values(data: bytes, what: str) -> dict[str, str]:
     """
     from nyl.core.yaml.io import load_documents
 
-    if _DOTENV.match(data):
-        return _dotenv_values(data, what)
+    if text_problem(data) is not None:
+        raise unavailable(f"{what} is not UTF-8 text", "save it as UTF-8")
+    text = data.decode("utf-8-sig")
+    if _DOTENV.match(text):
+        return _dotenv_values(text, what)
     try:
         documents = load_documents(data, "secrets", keep_spelling=True)
     except NylError as error:
@@ -55,18 +57,16 @@ def secret_values(data: bytes, what: str) -> dict[str, str]:
     return dict(_flatten(value, ""))
 
 
-def _dotenv_values(data: bytes, what: str) -> dict[str, str]:
+def _dotenv_values(text: str, what: str) -> dict[str, str]:
     """Parse `KEY=value` lines. Variables are not expanded, because passwords can contain `$`."""
     from dotenv.parser import parse_stream
 
-    if text_problem(data) is not None:
-        raise unavailable(f"{what} is not UTF-8 text", "save it as UTF-8")
     values = {}
-    for binding in parse_stream(io.StringIO(data.decode("utf-8-sig"), newline=None)):
+    for binding in parse_stream(io.StringIO(text, newline=None)):
         if binding.error:
             # The parser counts the blank lines before an entry as its start, so skip them.
-            text = binding.original.string
-            leading_whitespace = text.removesuffix(text.lstrip())
+            entry = binding.original.string
+            leading_whitespace = entry.removesuffix(entry.lstrip())
             line = binding.original.line + leading_whitespace.count("\n")
             raise unavailable(f"{what}, line {line}, is not a valid .env entry", "write KEY=value and close all quotes")
         if binding.key is not None and binding.value is not None:

@@ -68,7 +68,7 @@ class IgnoreRules:
 @lru_cache(maxsize=256)
 def ignore_rules(data: bytes) -> IgnoreRules:
     """Parse an ignore file. Raises IgnoreFileInvalid."""
-    text = data.decode("utf-8", errors="surrogateescape").removeprefix("\ufeff")
+    text = data.decode("utf-8-sig", errors="surrogateescape")
     rules: list[_Rule] = []
     for number, line in enumerate(text.split("\n"), start=1):
         try:

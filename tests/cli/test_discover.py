@@ -446,6 +446,11 @@ def test_remote_modules_share_one_warning_and_get_env_needs_a_review(world: Worl
     assert ["no default for RELEASE" in unit["yaml"] for unit in report.json["details"]["units"]] == [True, True]
 
 
+def test_a_utf16_workflow_is_reported_as_not_searched(world: World) -> None:
+    world.write("app/main.tf", root("app")).write(".github/workflows/deploy.yml", "env: {}\n".encode("utf-16"))
+    assert any("UTF-16" in each["message"] for each in world.report("discover").diagnostics)
+
+
 def test_the_next_steps_are_printed_once(world: World) -> None:
     world.write("a/main.tf", root("a") + WORKSPACE).write("b/main.tf", root("b") + WORKSPACE)
     text = world.nyl("discover", "--write").stdout

@@ -14,7 +14,7 @@ def test_utf_8_is_text(data: bytes) -> None:
     ("data", "line", "reason"),
     [
         ("a\n".encode("utf-16"), 1, "UTF-16"),
-        ("a\n".encode("utf-32"), 1, "UTF-32"),
+        ("a\n".encode("utf-32"), 1, "NUL"),
         ("a\n".encode("utf-16-le"), 1, "NUL"),
         (b"one\ntwo \xe9\n", 2, "not valid UTF-8 (byte 0xe9)"),
         (b"one\n\ntwo\0", 3, "NUL"),

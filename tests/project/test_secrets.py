@@ -80,6 +80,13 @@ def test_a_malformed_text_is_rejected_without_showing_it(text: str) -> None:
     assert "1.10" not in shown
 
 
+@pytest.mark.parametrize("text", ["a=b\n", "a: b\n", '{"a": "b"}'])
+def test_secrets_are_utf8_with_an_optional_byte_order_mark(text: str) -> None:
+    assert secret_values(text.encode("utf-8-sig"), "the file") == {"a": "b"}
+    with pytest.raises(NylError, match="not UTF-8"):
+        secret_values(text.encode("utf-16"), "the file")
+
+
 def test_a_command_is_run_once_and_only_when_a_secret_is_needed(tmp_path: Path) -> None:
     ran: list[Sequence[str]] = []
 

@@ -30,7 +30,6 @@ from nyl.core.text import text_problem
 from nyl.core.yaml.scalars import DEPTH_LIMIT, ScalarRefused, ScalarRules, StrictRules, YamlError, loses_spelling
 
 _MAX_ALIAS_BYTES = 16 * 1024 * 1024
-_BOM = b"\xef\xbb\xbf"
 # libyaml reports `!!str` as `tag:yaml.org,2002:str`. Any tag that these three sets lack, such as `!Ref`, is unknown.
 _STRING_TAGS = frozenset({"!", "tag:yaml.org,2002:str"})
 _COLLECTION_TAGS = frozenset(
@@ -109,11 +108,12 @@ class Reader:
         problem = text_problem(data)
         if problem is not None:
             self._reject(problem.reason, problem.line, "save the file as UTF-8", malformed=True)
-        if b"\\u" in data:  # JSON escapes an emoji as a surrogate pair, which libyaml rejects
+        text = data.decode("utf-8-sig")
+        if "\\u" in text:  # JSON escapes an emoji as a surrogate pair, which libyaml rejects
             from nyl.core.yaml.spans import join_surrogates
 
-            return join_surrogates(data.decode("utf-8-sig").replace("\r\n", "\n")).encode()
-        return data.removeprefix(_BOM)
+            text = join_surrogates(text.replace("\r\n", "\n"))
+        return text.encode()
 
     def _documents(self, parser: Any) -> Iterator[tuple[Any, int]]:
         while not isinstance(event := parser.get_event(), StreamEndEvent):

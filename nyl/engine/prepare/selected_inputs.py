@@ -63,6 +63,7 @@ def select_inputs(
         ignore_file = content.first_file(group.ignore)  # Only the first ignore file that exists applies.
         if ignore_file is not None:
             selection.ignore_files.append((group.source, ignore_file))
+            selection.warnings += _encoding_warnings(unit, tree_of(content), ignore_file.path)
         for glob, matched in _match_globs(group, content, tree_of(content), ignore_file).items():
             paths_by_glob[group.source][glob] = tuple(file.path for file in matched)
             found.update((file.path, file) for file in matched)
@@ -128,6 +129,14 @@ def _ignore_rules(tree: SourceTree, ignore_file: MatchedFile | None) -> IgnoreRu
             f"The ignore file {ignore_file.path} is invalid: {problem}.",
             "correct that line using .dockerignore syntax",
         ) from None
+
+
+def _encoding_warnings(unit: CheckedUnit, tree: SourceTree, ignore_file: str) -> Iterator[Diagnostic]:
+    """Warn about an ignore file in UTF-16. An error would prevent a rollback to a commit that has such a file."""
+    if b"\0" in (tree.read(ignore_file) or b""):
+        message = f"The ignore file {ignore_file} may be UTF-16, in which case it excludes no files."
+        error = NylError(Code.SOURCE_INPUT, message, f"save {ignore_file} as UTF-8")
+        yield replace(unit.located(error).diagnostic, severity=Severity.WARNING)
 
 
 def _add_discovered(

@@ -15,6 +15,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.diagnostics import Location, NylError
+from nyl.core.text import without_nuls
 from nyl.kubernetes.adoption.applications import APPLICATION, APPLICATION_SET, NotConvertible, read_mapping
 from nyl.kubernetes.model.manifests import kind_of
 from nyl.kubernetes.model.yaml_reading import read_manifests
@@ -24,8 +25,8 @@ from nyl.project.files.trees import WholeTree
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 FROM_CLUSTER = "run `kubectl get applications -A -o yaml | nyl discover --applications -`"
 """The suggested fix when the files in Git do not show the final Applications."""
-_APPLICATION_KIND = re.compile(r"""kind["']?\s*:\s*["']?Application(Set)?\b""")
-_IMAGE_UPDATER = re.compile(r"""apiVersion["']?\s*:\s*["']?argocd-image-updater\.argoproj\.io/""")
+_APPLICATION_KIND = re.compile(rb"""kind["']?\s*:\s*["']?Application(Set)?\b""")
+_IMAGE_UPDATER = re.compile(rb"""apiVersion["']?\s*:\s*["']?argocd-image-updater\.argoproj\.io/""")
 _HARMLESS_FIELDS = {"apiVersion", "kind", "metadata", "resources", "bases", "namespace"}
 """A kustomization that sets any other field, such as `patches`, may change the Applications that it includes."""
 
@@ -46,8 +47,9 @@ class ApplicationDocument(Struct, frozen=True):
 
 def read_applications(data: bytes, file: str) -> list[ApplicationDocument]:
     """Return the Applications and ApplicationSets in a file. Raises NYL-YAML-INVALID and NYL-MANIFEST-INVALID."""
+    text = data.decode("utf-8-sig", "replace")
     # The callback accepts duplicate keys, which would otherwise be an error.
-    manifests = read_manifests(_decoded(data), file, on_duplicate=lambda _key, _line: None)
+    manifests = read_manifests(text, file, on_duplicate=lambda _key, _line: None)
     documents = []
     for item in manifests:
         location = Location(file, item.line)
@@ -80,16 +82,12 @@ def image_updater_files(files: Mapping[str, bytes]) -> list[str]:
 
     This is a text search, so it also finds one in a chart's templates or values.
     """
-    return sorted(path for path, data in files.items() if _IMAGE_UPDATER.search(_decoded(data)))
-
-
-def _decoded(data: bytes) -> str:
-    return data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig", "replace")
+    return sorted(path for path, data in files.items() if _IMAGE_UPDATER.search(without_nuls(data)))
 
 
 def _may_declare_applications(data: bytes) -> bool:
-    text = _decoded(data)
-    return "argoproj.io/" in text and bool(_APPLICATION_KIND.search(text))
+    content = without_nuls(data)
+    return b"argoproj.io/" in content and bool(_APPLICATION_KIND.search(content))
 
 
 def _documents_in_file(

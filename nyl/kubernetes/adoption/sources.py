@@ -14,7 +14,7 @@ import msgspec
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.core.text import enumerated
+from nyl.core.text import enumerated, without_nuls
 from nyl.kubernetes.adoption.applications import (
     DeclaredApplicationSource,
     DirectoryOptions,
@@ -154,7 +154,7 @@ def _is_read_by_argocd(path: str, data: bytes) -> bool:
     try:
         read_manifests(data.decode("utf-8-sig", "replace"), path)
     except NylError:
-        return all(key in data for key in _MANIFEST_KEYS)
+        return all(key in without_nuls(data) for key in _MANIFEST_KEYS)
     return True
 
 

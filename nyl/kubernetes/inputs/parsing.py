@@ -11,7 +11,6 @@ from nyl.core.text import text_problem
 from nyl.core.yaml.io import load_document
 from nyl.git.trees import is_pointer
 
-_BOM = "\ufeff"
 _MAX_DIGITS = 1_000
 _MAX_DEPTH = 200
 _TOO_DEEP = f"it is nested more than {_MAX_DEPTH} levels deep"
@@ -48,7 +47,7 @@ def read_json(data: bytes, file: str) -> Any:
         raise JsonError(file, problem.line, problem.reason)
     try:
         value = json.loads(
-            data.decode().removeprefix(_BOM),
+            data.decode("utf-8-sig"),
             object_pairs_hook=unique_keys,
             parse_constant=no_constant,
             parse_float=finite,

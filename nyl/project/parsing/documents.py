@@ -23,6 +23,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.pointers import get
+from nyl.core.text import without_nuls
 from nyl.git.trees import is_pointer
 from nyl.project.parsing.envelope_scan import has_mistyped
 from nyl.project.parsing.envelopes import RawDocument, UnitText, decode, split_documents, split_unit
@@ -71,7 +72,6 @@ _RESERVED_FIXES = {
     "to/target": "write `to: {environment: NAME}`",
 }
 
-_WIDE_ENCODINGS = ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
 _API_VERSION = re.compile(rb"""\n[ {"']*+apiVersion["']?\s*:\s*["']?([\w.-]+/[\w.-]+|[\w.-]*nyl\b)""")
 """Matches `apiVersion: example.com/v1` in YAML or JSON, and `apiVersion: gitops.nyl` without its version."""
 _BUILT_IN_SUFFIXES = (b"gitops.nyl/v1", b"k8s.nyl/v1")
@@ -107,15 +107,9 @@ def parse_file(data: bytes, file: str, api_versions: frozenset[str]) -> ParsedFi
 
 
 def _mentions_api_version(data: bytes, api_versions: frozenset[str]) -> bool:
-    plain = data.replace(b"\\/", b"/")  # JSON may escape slashes
+    plain = without_nuls(data.replace(b"\\/", b"/"))  # JSON may escape slashes
     markers = (*_BUILT_IN_SUFFIXES, *(version.encode() for version in api_versions - BUILT_IN_API_VERSIONS))
-    if any(marker in plain for marker in markers):
-        return True
-    # Recognize resources in UTF-16 and UTF-32 too, so that `decode` rejects the file instead of nyl ignoring it.
-    if b"\0" not in data:
-        return False
-    wide = [marker.decode().encode(encoding) for marker in markers for encoding in _WIDE_ENCODINGS]
-    return any(marker in data for marker in wide)
+    return any(marker in plain for marker in markers)
 
 
 def _foreign_versions(data: bytes) -> tuple[str, ...]:

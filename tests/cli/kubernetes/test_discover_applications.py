@@ -187,9 +187,16 @@ def test_an_application_that_would_invalidate_the_project_is_skipped_alone(shop:
     shop.nyl("validate")
 
 
-def test_applications_in_utf16_files_are_found(shop: World) -> None:
+def test_a_utf16_file_of_applications_is_skipped_with_the_cause(shop: World) -> None:
     (shop.project / "web.yaml").write_text(yaml.safe_dump(application(shop, "web", APP)), "utf-16")
-    assert "1 Argo CD Application: 1 converted." in shop.nyl("discover").stdout
+    assert "UTF-16" in shop.nyl("discover").stderr
+    assert "UTF-16" in shop.nyl("discover", "--applications", "web.yaml", exits=1).stderr
+
+
+def test_a_utf16_manifest_is_not_left_out_of_its_release(shop: World) -> None:
+    shop.write("app/b.yaml", config_map("b").encode("utf-16"))
+    shop.write("web.yaml", yaml.safe_dump(application(shop, "web", APP))).commit()
+    assert "UTF-16" in shop.nyl("discover").stderr
 
 
 def test_kind_skips_applications_unless_a_target_is_given(shop: World) -> None:

@@ -112,7 +112,7 @@ def test_byte_order_mark_and_crlf_change_nothing() -> None:
     [
         ("a: 1".encode("utf-16"), "UTF-16"),
         ("a: 1".encode("utf-16-be"), "NUL"),
-        ("a: 1".encode("utf-32"), "UTF-32"),
+        ("a: 1".encode("utf-32"), "NUL"),
         ("a: ü".encode("latin-1"), "UTF-8"),
     ],
 )

@@ -67,7 +67,7 @@ def test_comments_and_similar_options_set_no_variable(line: str) -> None:
     assert not find_job_variables("f", line.encode())
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252"])
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
 def test_encodings_and_line_endings_do_not_change_the_result(encoding: str, newline: str) -> None:
     content = f"# TF_VAR_café\n{SECRET}".replace("\n", newline).encode(encoding)

@@ -43,6 +43,12 @@ def test_an_ignore_file_that_ignores_itself_is_only_in_the_checkout(world: World
     assert set(inputs.paths[""]) == {"app/.dockerignore", "app/a"}
 
 
+def test_a_utf16_ignore_file_is_reported_without_stopping_the_unit(world: World) -> None:
+    world.write("app/b.md", "").write("app/.dockerignore", "*.md\n".encode("utf-16"))
+    [warning] = inputs_of(world).warnings
+    assert "app/.dockerignore may be UTF-16" in warning.message
+
+
 def test_the_first_ignore_file_that_exists_decides(world: World) -> None:
     world.write("app/a", "").write("app/.dockerignore", "*\n").write("app/Dockerfile.dockerignore", ".*\nD*\n")
     assert keyed(inputs_of(world)) == ["app/a"]
