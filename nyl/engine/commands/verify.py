@@ -54,7 +54,6 @@ from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.units import recovery_policy
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
-from nyl.engine.rules.attempts import predates_clone_checkouts
 from nyl.engine.rules.attestation_advice import failed_attestations
 from nyl.engine.rules.attestation_status import environment_attestation_reports, unit_attestation_reports
 from nyl.engine.rules.attestations import upstream_runs
@@ -68,6 +67,7 @@ from nyl.project.resources import DriftRepair
 from nyl.state.leasing.session import Session
 from nyl.state.model.attestations import declared_names
 from nyl.state.model.documents import ObservedUnit
+from nyl.state.model.receipt_versions import may_have_lacked_attributes
 from nyl.state.model.snapshot import Landed, StateSnapshot, Transition
 from nyl.units.admission import WITHHELD_VARIABLES, missing_credentials, secret_keys
 from nyl.units.driver import Capability, ReceiptFacts, RecoveryPolicy
@@ -388,7 +388,10 @@ def _drifted_with_old_checkouts(
     found: dict[str, RecordedUnit] = {}
     for name, outcome in outcomes.items():
         has_drifted = isinstance(outcome, Verified) and outcome.drifted
-        if not has_drifted or not predates_clone_checkouts(snapshot.observed[name]):
+        if not has_drifted:
+            continue
+        receipt = snapshot.observed[name].receipt
+        if receipt is None or not may_have_lacked_attributes(receipt):
             continue
         if old_checkouts := checkouts_before_upgrade(units[name].place):
             found[name] = replace(units[name], place=old_checkouts)

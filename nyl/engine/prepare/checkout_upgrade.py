@@ -15,8 +15,8 @@ from nyl.core.text import enumerated
 from nyl.engine.prepare.checkouts import UnitCheckouts, plan_checkouts, project_configuration
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.rules.attempts import predates_clone_checkouts
 from nyl.git.attributes import ATTRIBUTES_FILE
+from nyl.state.model.receipt_versions import may_have_lacked_attributes
 from nyl.state.model.snapshot import StateSnapshot
 
 
@@ -24,7 +24,8 @@ def upgrade_warnings(prepared: PreparedEnvironment, units: Iterable[str], state:
     """Warn about input files that may have had other content when nyl 0.2.0 or older executed their unit."""
     for name in units:
         observed = state.observed.get(name)
-        if name not in prepared.units or observed is None or not predates_clone_checkouts(observed):
+        receipt = observed.receipt if observed else None
+        if name not in prepared.units or receipt is None or not may_have_lacked_attributes(receipt):
             continue
         old_checkouts = checkouts_before_upgrade(plan_checkouts(prepared.contents[name], prepared.inputs[name]))
         if old_checkouts is not None and (changed_files := list(_inputs_changed_by_attributes(old_checkouts))):

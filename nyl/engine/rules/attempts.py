@@ -33,6 +33,7 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import Attempts, Claims, Data, DesiredUnit, ObservedUnit, Producer, Receipt, Work
+from nyl.state.model.receipt_versions import allowed_empty_secrets
 from nyl.state.model.renaming import former_names
 from nyl.units.outcomes import FailureCategory
 
@@ -138,20 +139,12 @@ def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
 def predates_empty_secret_check(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
     """Return whether a unit may have been deployed with an empty secret that its spec does not allow.
 
-    Up to 0.1.0, nyl passed empty secrets to units. Only a receipt records the nyl release. Without a receipt, a missing
-    `attempts.source_commit` identifies those releases, because they did not write that field.
+    Only a receipt records the nyl release. Without a receipt, a missing `attempts.source_commit` identifies the
+    releases that passed empty secrets, because they did not write that field.
     """
     if observed is not None and observed.receipt is not None:
-        return observed.receipt.nyl_version == "0.1.0"
+        return allowed_empty_secrets(observed.receipt)
     return not attempts_of(document, observed).source_commit
-
-
-def predates_clone_checkouts(observed: ObservedUnit) -> bool:
-    """Return whether a unit last succeeded under a nyl version whose checkouts could lack a .gitattributes file.
-
-    Its input files may then have had other content than in a clone, although they have not changed in Git.
-    """
-    return observed.receipt is not None and observed.receipt.nyl_version in ("0.1.0", "0.2.0")
 
 
 def producers_of(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[Producer, ...]:

@@ -18,8 +18,7 @@ from nyl.core.text import enumerated
 from nyl.engine.rules.execution_key import rerun_dependencies
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputRecord, Receipt
-
-_VERSIONS_WITHOUT_OUTPUT_TRACKING = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
+from nyl.state.model.receipt_versions import records_output_changes
 
 
 def with_dependency_runs(
@@ -81,8 +80,8 @@ def outputs_run(receipt: Receipt) -> str:
 
 def _missed_change(reader: Receipt, producer: Receipt) -> bool:
     """Return whether the producer's outputs may have changed after the reader's last execution started."""
-    # These versions did not record whether an output changed. Assume that none did, so that an upgrade reruns nothing.
-    if producer.nyl_version in _VERSIONS_WITHOUT_OUTPUT_TRACKING:
+    # If that is unknown, assume that no output changed, so that an upgrade reruns nothing.
+    if not records_output_changes(producer):
         return False
     changed_at = producer.outputs_changed_at or producer.finished_at
     return changed_at.ns > reader.started_at.ns

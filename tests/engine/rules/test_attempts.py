@@ -11,7 +11,6 @@ from nyl.engine.rules.attempts import (
     is_unproven,
     last_success,
     may_exist,
-    predates_clone_checkouts,
     predates_empty_secret_check,
     producers_of,
     teardown_inputs,
@@ -243,11 +242,6 @@ def test_a_unit_without_documents_has_no_attempt():
 def test_a_killed_first_run_uses_its_producers_and_passed_the_secret_check():
     assert [each.unit for each in producers_of(FIRST, None)] == ["one"]
     assert not predates_empty_secret_check(FIRST, None)
-
-
-@table("version, expected", {"0.2.0": ("0.2.0", True), "0.3.0": ("0.3.0", False), "no receipt": (None, False)})
-def test_only_the_first_two_releases_predate_clone_checkouts(version, expected):
-    assert predates_clone_checkouts(observed(receipt=version and receipt(nyl_version=version))) is expected
 
 
 def test_a_start_record_keeps_the_producers_that_were_resolved_for_it():
