@@ -47,7 +47,9 @@ def install_command(force: bool, output: str) -> Exit:
 
     An existing hook is kept and runs before nyl's check.
     """
-    return _report_hooks("install", output, lambda repository: _state_of(install_hook(repository, shared=force)))
+    from nyl.git.client_hooks.installation import install
+
+    return _report_hooks("install", output, lambda repository: _state_of(install(repository, shared=force)))
 
 
 @click.command("uninstall", epilog=examples("nyl hooks uninstall"))
@@ -100,24 +102,6 @@ def pre_commit_push_command() -> Exit:
     remote = environ.get("PRE_COMMIT_REMOTE_NAME", "")
     url = environ.get("PRE_COMMIT_REMOTE_URL", "")
     return check(remote, url, [PushedRef(remote_ref, new_revision, old_revision)])
-
-
-def install_hook(repository: Repository, *, shared: bool) -> "HookStatus":
-    """Install nyl's pre-push hook, and warn if `pre-commit install` may have overwritten another tool's hook.
-
-    `shared` allows a hooks directory that other repositories use too. Raises NYL-HOOK-REFUSED.
-    """
-    from nyl.core.streams import write_err
-    from nyl.git.client_hooks.installation import install
-
-    status = install(repository, shared=shared)
-    if status.may_have_lost_hook:
-        write_err(
-            "nyl: warning: repaired the hooks after a repeated `pre-commit install`, which may have overwritten "
-            "another pre-push hook. Install that hook again before you push. For Git LFS, run "
-            "`git lfs install --force && pre-commit install -t pre-push && nyl hooks install`.\n"
-        )
-    return status
 
 
 def _report_hooks(verb: str, output: str, act: Callable[[Repository], Mapping[str, Any]]) -> Exit:

@@ -189,31 +189,35 @@ def read_hooks(scene: Scene) -> tuple[bytes | None, ...]:
 
 
 @pytest.mark.parametrize(
-    ("found", "installed", "warns"),
+    ("found", "installed"),
     [
-        pytest.param((PRE_COMMIT, OTHER, None), (PRE_COMMIT, NYL, OTHER), False, id="pre-commit"),
-        pytest.param((PREK, None, None), (PREK, NYL, None), False, id="prek"),
-        pytest.param((NYL, OTHER, PRE_COMMIT), (PRE_COMMIT, NYL, OTHER), False, id="earlier release"),
-        pytest.param((PRE_COMMIT, NYL, PRE_COMMIT), (PRE_COMMIT, NYL, None), True, id="pre-commit calls itself"),
-        pytest.param((PRE_COMMIT, None, PRE_COMMIT), (PRE_COMMIT, NYL, None), True, id="and was forced"),
-        pytest.param((OTHER, NYL, None), (NYL, NYL, OTHER), False, id="pre-commit was overwritten"),
-        pytest.param((OTHER, None, OTHER), (NYL, None, OTHER), False, id="chained hook was forced"),
+        pytest.param((PRE_COMMIT, OTHER, None), (PRE_COMMIT, NYL, OTHER), id="pre-commit"),
+        pytest.param((PREK, None, None), (PREK, NYL, None), id="prek"),
+        pytest.param((NYL, OTHER, PRE_COMMIT), (PRE_COMMIT, NYL, OTHER), id="earlier release"),
+        pytest.param((OTHER, NYL, None), (NYL, NYL, OTHER), id="pre-commit was overwritten"),
+        pytest.param((OTHER, None, OTHER), (NYL, None, OTHER), id="chained hook was forced"),
     ],
 )
-def test_installing_chains_each_hook_once(scene, found, installed, warns):
+def test_installing_chains_each_hook_once(scene, found, installed):
     write_hooks(scene, *found)
-    assert install(repository(scene), shared=False).may_have_lost_hook == warns
+    install(repository(scene), shared=False)
     assert read_hooks(scene) == installed
     state = HookState.INSTALLED if installed[0] == NYL else HookState.CALLED
     assert install(repository(scene), shared=False).state is state
     assert read_hooks(scene) == installed
 
 
-@pytest.mark.parametrize(("chained", "restored"), [(OTHER, OTHER), (PRE_COMMIT, None)], ids=["other", "pre-commit"])
-def test_uninstalling_lets_pre_commit_call_the_chained_hook_but_not_itself(scene, chained, restored):
-    write_hooks(scene, PRE_COMMIT, NYL, chained)
+def test_pre_commit_is_not_chained_to_itself(scene):
+    write_hooks(scene, PRE_COMMIT, NYL, PRE_COMMIT)
+    with pytest.raises(NylError, match="pre-commit's script is in both"):
+        install(repository(scene), shared=False)
+    assert read_hooks(scene) == (PRE_COMMIT, NYL, PRE_COMMIT)
+
+
+def test_uninstalling_lets_pre_commit_call_the_chained_hook(scene):
+    write_hooks(scene, PRE_COMMIT, NYL, OTHER)
     uninstall(repository(scene))
-    assert read_hooks(scene) == (PRE_COMMIT, restored, None)
+    assert read_hooks(scene) == (PRE_COMMIT, OTHER, None)
 
 
 def test_a_hook_that_cannot_be_run_is_made_to_run(scene: Scene) -> None:

@@ -22,7 +22,6 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.structs import replace
 from nyl.core.system import write_atomically
 from nyl.git.process import command_failed
 from nyl.git.repository import Repository
@@ -111,11 +110,6 @@ class HookStatus(Struct, frozen=True):
     """The chained hook."""
     misplaced: Path | None = None
     """A copy of nyl's hook in `.git/hooks`, which Git ignores because core.hooksPath is set."""
-    may_have_lost_hook: bool = False
-    """Whether `install` found signs of a repeated `pre-commit install`, which overwrites `pre-push.legacy`.
-
-    Another tool's hook, such as that of Git LFS, may have been in that file.
-    """
 
 
 def install(repository: Repository, *, shared: bool) -> HookStatus:
@@ -125,9 +119,10 @@ def install(repository: Repository, *, shared: bool) -> HookStatus:
 
     Raises NYL-HOOK-REFUSED if a hook manager would overwrite the hook, if other repositories use the directory and
     `shared` is false, or if the existing hook cannot be renamed safely. If that hook already calls nyl, `install`
-    returns its status instead of raising the error.
+    returns its status instead of raising the error. It always raises the error if pre-commit would call itself.
     """
     place = _hook_place(repository)
+    _check_pre_commit_runs_once(place)
     current = status(repository)
     is_tracked = _is_tracked(repository, place.hook)
     chained_hook = current.before
@@ -149,14 +144,14 @@ def _set_up_tracked_hook(repository: Repository, hook: Path) -> None:
     """Make a committed copy of nyl's hook work in this clone, by writing the clone's `_PATHS_FILE`."""
     _write_paths_file(repository)
     has_local_paths = _EMPTY_PYTHON_PATH not in _content(hook)
-    if has_local_paths:  # an earlier release wrote one machine's paths into the script
+    if has_local_paths:  # as in a hook that was copied from `.git/hooks`
         _write_hook(hook, _TEMPLATE.read_bytes())
 
 
 def _write_and_chain(repository: Repository, place: HookPlace) -> HookStatus:
     place.folder.mkdir(parents=True, exist_ok=True)
-    had_duplicate = _remove_duplicate_pre_commit(place)
-    # Earlier releases chained pre-commit's script. Move it back to `pre-push`.
+    # Releases up to 0.10.0 chained pre-commit's script. Move it back to `pre-push`. Otherwise, the next
+    # `pre-commit install` would move nyl's hook to `pre-push.legacy`, and overwrite the user's hook there.
     if _is_nyl_hook(place.hook) and _is_pre_commit(place.before):
         place.before.replace(place.hook)
     target = _nyl_hook_path(place)
@@ -167,7 +162,7 @@ def _write_and_chain(repository: Repository, place: HookPlace) -> HookStatus:
         _write_hook(target, _TEMPLATE.read_bytes())
     else:
         _write_hook(target, _script_with_local_paths())
-    return replace(status(repository), may_have_lost_hook=had_duplicate)
+    return status(repository)
 
 
 def status(repository: Repository) -> HookStatus:
@@ -191,8 +186,6 @@ def status(repository: Repository) -> HookStatus:
 def uninstall(repository: Repository) -> tuple[Path, ...]:
     """Remove nyl's hooks, restore the previous ones, and return the affected paths."""
     places = _active_and_default_places(repository)
-    for place in places:
-        _remove_duplicate_pre_commit(place)
     chained_by_hook: dict[Path, Path] = {}
     for place in places:
         chained_by_hook |= {hook: place.before for hook in (place.hook, place.legacy) if _is_nyl_hook(hook)}
@@ -224,18 +217,6 @@ def _chain(hook: Path, before: Path) -> None:
             f"merge both hooks into {hook}, remove {before}, and run `nyl hooks install` again",
         )
     hook.replace(before)
-
-
-def _remove_duplicate_pre_commit(place: HookPlace) -> bool:
-    """Delete pre-commit's script from `pre-push.before-nyl` if it is also in `pre-push`. Return whether it was.
-
-    This happens if an earlier release chained the script, and `pre-commit install` ran again. pre-commit would then
-    call itself through nyl's hook, and reject every push.
-    """
-    is_duplicate = _is_pre_commit(place.hook) and _is_pre_commit(place.before)
-    if is_duplicate:
-        place.before.unlink()
-    return is_duplicate
 
 
 def _hook_place(repository: Repository) -> HookPlace:
@@ -285,6 +266,16 @@ def _is_in_worktree(repository: Repository, folder: Path) -> bool:
     resolved = folder.resolve()
     is_private = resolved.is_relative_to(repository.common_dir.resolve())
     return root is not None and resolved.is_relative_to(root.resolve()) and not is_private
+
+
+def _check_pre_commit_runs_once(place: HookPlace) -> None:
+    """Raise NYL-HOOK-REFUSED if pre-commit would call itself through nyl's hook, and thus reject every push."""
+    if _is_pre_commit(place.hook) and _is_pre_commit(place.before):
+        raise _refused(
+            f"pre-commit's script is in both {place.hook} and {place.before}",
+            f"remove {place.before}, and run `nyl hooks install` again. If you use Git LFS, pre-commit may have "
+            "overwritten its hook, so first run `git lfs install --force && pre-commit install -t pre-push`",
+        )
 
 
 def _check_place(place: HookPlace, *, shared: bool) -> None:
