@@ -135,7 +135,7 @@ class CacheTable(Generic[_Value]):
 
     def __init__(self, cache: Cache, namespace: str, version: int | str, value_type: type[_Value] | Any) -> None:
         self._cache = cache
-        # The suffix separates these rows from the JSON rows of older releases that share the file.
+        # The name includes the encoding, because a row in another one may decode too: JSON's `1` is MessagePack's 49.
         self._namespace = f"{namespace}/{version}.msgpack"
         self._decode = msgpack.Decoder(value_type).decode
 

@@ -31,8 +31,8 @@ class CommitNode(Struct, frozen=True, array_like=True):
 
     time: int
     parents: tuple[str, ...]
-    title: str | None = None
-    """The subject, or a merged pull request's title, as in `Add a bucket (#12)`. None if nyl 0.5.0 wrote the record."""
+    title: str
+    """The subject, or a merged pull request's title, as in `Add a bucket (#12)`."""
 
     @property
     def is_plain_merge(self) -> bool:
@@ -40,7 +40,7 @@ class CommitNode(Struct, frozen=True, array_like=True):
 
         Unlike a pull request's title, such a title may not describe the merged changes.
         """
-        return len(self.parents) > 1 and self.title is not None and not _PULL_REQUEST_NUMBER.search(self.title)
+        return len(self.parents) > 1 and not _PULL_REQUEST_NUMBER.search(self.title)
 
 
 class CommitGraph:
@@ -99,7 +99,7 @@ class CommitGraph:
 
     def heads(self, commits: Set[str]) -> list[str]:
         """Return those commits that are not the parent of another one, newest first."""
-        nodes = {commit: self._nodes.get(commit, CommitNode(0, ())) for commit in commits}
+        nodes = {commit: self._nodes.get(commit, CommitNode(0, (), "")) for commit in commits}
         parents = {parent for node in nodes.values() for parent in node.parents}
         return sorted(commits - parents, key=lambda commit: (nodes[commit].time, commit), reverse=True)
 
@@ -164,11 +164,9 @@ def _recorded_nodes(repository: Repository) -> dict[str, CommitNode]:
     nodes: dict[str, CommitNode] = {}
     for path in _directory(repository).glob("*.json"):
         try:
-            recorded = json.decode(path.read_bytes(), type=dict[str, CommitNode])
+            nodes |= json.decode(path.read_bytes(), type=dict[str, CommitNode])
         except (OSError, DecodeError):
             continue  # Its commits are fetched again.
-        # A record without a title must not replace one that has a title.
-        nodes |= {commit: node for commit, node in recorded.items() if node.title is not None or commit not in nodes}
     return nodes
 
 

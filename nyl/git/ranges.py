@@ -62,13 +62,12 @@ def _commits_only_in(remote: RefStore, tip: str, other: str) -> dict[str, Commit
     first of these steps that applies, and starts over:
 
     1. If the walk reached unknown commits, fetch their history until it joins that of `other`.
-    2. If walked commits have no title, fetch them again. A graph that nyl 0.5.0 saved has no titles.
-    3. Search the history of `other` for the oldest walked commits, because its unfetched part may contain them.
+    2. Search the history of `other` for the oldest walked commits, because its unfetched part may contain them.
 
     When no step remains, the walked commits are the result.
     """
-    requested = set[str]()  # the commits that steps 1 and 2 have tried to fetch
-    checked_against_other = set[str]()  # the commits that step 3 has searched for
+    requested = set[str]()  # the commits that step 1 has tried to fetch
+    checked_against_other = set[str]()  # the commits that step 2 has searched for
     while True:
         graph = CommitGraph(remote.repository)
         tip_history = graph.ancestors([tip])
@@ -81,17 +80,13 @@ def _commits_only_in(remote: RefStore, tip: str, other: str) -> dict[str, Commit
         walked = _walk(graph.nodes(tip_history - other_history), tip)
         parents = {parent for node in walked.values() for parent in _followed_parents(node)}
         unknown = {tip, *parents} - walked.keys() - other_history
-        untitled = {commit for commit, node in walked.items() if node.title is None}
-        has_failed_fetch = not requested.isdisjoint(unknown | untitled)
+        has_failed_fetch = not requested.isdisjoint(unknown)
         if has_failed_fetch:
             return None
         # Each search adds the commits that it fetches to the graph. With `refs=()`, it never fetches whole branches.
         if unknown:
             search_history(remote, other, unknown, refs=())
             requested |= unknown
-        elif untitled:
-            remote.request_graph(untitled, depth=1)
-            requested |= untitled
         elif unchecked := _oldest_commits(walked, other) - checked_against_other:
             if any(search_history(remote, commit, [other], refs=()) is None for commit in unchecked):
                 return None
@@ -131,10 +126,10 @@ def _to_list(walked: Mapping[str, CommitNode]) -> tuple[TitledCommit, ...]:
 
     If there are only such merges, they are kept, because a merge can have changes of its own.
     """
-    commits = [TitledCommit(commit, node.title or "") for commit, node in walked.items()]
+    commits = [TitledCommit(commit, node.title) for commit, node in walked.items()]
     described = [titled for titled in commits if not _has_default_title(walked[titled.commit])]
     return tuple(described or commits)
 
 
 def _has_default_title(node: CommitNode) -> bool:
-    return node.is_plain_merge and (node.title or "").startswith("Merge ")
+    return node.is_plain_merge and node.title.startswith("Merge ")

@@ -162,18 +162,14 @@ def test_a_shallow_clone_cannot_list_commits_offline(scene):
     assert commit_range(EmbeddedRemote(clone(scene, SHALLOW).repository), ids[-5], ids[-1]) is None
 
 
-def test_a_graph_without_titles_still_opens_and_gets_them_with_one_fetch(scene):
+def test_records_in_another_format_are_fetched_again(scene):
     ids = History().push(scene)
     remote = clone(scene, SHALLOW)
     directory = remote.repository.common_dir / "nyl/commits"
     directory.mkdir(parents=True)
-    for name in ("0", "z"):  # as nyl 0.5.0 wrote them
-        (directory / f"{name}.json").write_text(json.dumps({ids[n]: [n, [ids[n - 1]]] for n in range(30, 40)}))
+    (directory / "0.json").write_text(json.dumps({ids[n]: [n, [ids[n - 1]]] for n in range(30, 40)}))
 
-    assert precedes(remote.repository, remote, ids[30], ids[39], ())
-    assert fetches(scene) == 0
     assert [each.title for each in commit_range(remote, ids[37], ids[39]).added] == ["Change 39", "Change 38"]
-    assert fetches(scene) == 1
 
 
 @table(

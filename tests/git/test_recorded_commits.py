@@ -6,10 +6,10 @@ from nyl.git.graph import CommitGraph, CommitNode, has_parents, has_records, rea
 from tests.engine.rules.tables import table
 
 RECORDED = {
-    "root": CommitNode(1, ()),
-    "left": CommitNode(2, ("root",)),
-    "right": CommitNode(3, ("root",)),
-    "merge": CommitNode(4, ("left", "unknown")),
+    "root": CommitNode(1, (), "Change"),
+    "left": CommitNode(2, ("root",), "Change"),
+    "right": CommitNode(3, ("root",), "Change"),
+    "merge": CommitNode(4, ("left", "unknown"), "Change"),
 }
 
 
@@ -23,7 +23,7 @@ def repository(scene):
 
 def test_ancestors_continue_from_recorded_commits_into_the_clone(scene, repository):
     local = scene.commit()
-    record_nodes(repository, {"tip": CommitNode(5, (local, "merge"))})
+    record_nodes(repository, {"tip": CommitNode(5, (local, "merge"), "Change")})
     graph = CommitGraph(repository)
     assert graph.ancestors(["tip"]) == {"tip", local, scene.first, "merge", "left", "root", "unknown"}
     assert local in graph

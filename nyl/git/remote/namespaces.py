@@ -48,8 +48,7 @@ def forget_fetched(repository: Repository, prefixes: Collection[str], commits: C
         return f"{name}/".startswith(directories)
 
     for digest, refs in _refs_by_digest(repository).items():
-        # Releases up to 0.4.0 recorded no patterns.
-        is_unused = any(map(is_obsolete, _patterns(repository, digest) or refs))
+        is_unused = any(map(is_obsolete, _patterns(repository, digest)))
         obsolete = refs
         if not is_unused:
             obsolete = [ref for ref in refs if is_obsolete(ref) or ref in by_id]
