@@ -123,7 +123,7 @@ def _with_promotion(report: WrittenReport, details: Document) -> WrittenReport:
 
 
 def _can_be_applied(section: Document) -> bool:
-    # `reconcile --plan` requires `project`. A plan lacks it if it failed, used --teardown, or came from an older nyl.
+    # `reconcile --plan` requires `project`. A plan lacks it if it failed or used --teardown.
     return "project" in section
 
 

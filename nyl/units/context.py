@@ -184,8 +184,6 @@ class UnitContext:
     """
     unlisted_reads: tuple[str, ...] = ()
     """For the receipt: the files that `watching_reads` has warned about, in this or an earlier execution."""
-    key_with_unused_files: Callable[[Callable[[str], bool]], str] | None = None
-    """During an execution: returns the key that also covers the unused files whose paths its argument accepts."""
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)

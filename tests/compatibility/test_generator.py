@@ -1,4 +1,4 @@
-"""0.8.0 planned a generated ConfigMap's new hash as a creation and a deletion. Its review also covers the update."""
+"""A release's review of a generated ConfigMap's new hash still covers the update."""
 
 import json
 from pathlib import Path
@@ -10,7 +10,7 @@ from tests.compatibility.test_reviews import deploy_merge
 from tests.support.tools import tool
 from tests.support.worlds.world import World
 
-pytestmark = [pytest.mark.tools, pytest.mark.parametrize("release", since("0.8.0"))]
+pytestmark = [pytest.mark.tools, pytest.mark.parametrize("release", since("0.13.0"))]
 
 
 @pytest.fixture

@@ -1,7 +1,6 @@
 """A release's review of a masked address approves the deletion that it showed, and no other."""
 
 import json
-import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,7 +13,7 @@ from tests.support.servers.state_server import StateServer
 from tests.support.tools import tofu
 from tests.support.worlds.world import World
 
-pytestmark = [pytest.mark.tools, pytest.mark.parametrize("release", since("0.11.0"))]
+pytestmark = [pytest.mark.tools, pytest.mark.parametrize("release", since("0.13.0"))]
 
 STATE = f"{SERVER}/data"
 
@@ -53,15 +52,9 @@ def test_a_plan_file_allows_its_deletion(world: World, states: StateServer, reco
     assert disks(states) == {"payments"}
 
 
-def test_a_comment_allows_its_deletion_unless_its_address_has_no_suffix(
-    world: World, states: StateServer, recorded: Path, release: str
-) -> None:
-    log = deploy_merge(world, "dev", recorded / "comment.md", recorded / "plan.json")
+def test_a_comment_allows_its_deletion(world: World, states: StateServer, recorded: Path) -> None:
+    deploy_merge(world, "dev", recorded / "comment.md", recorded / "plan.json")
 
-    if release == "0.11.0":
-        assert disks(states) == {"payments", "invoices"}
-        [digest] = set(re.findall(r"data=sha256:\w+", log))
-        world.reconcile("--plan", recorded / "plan.json", "--approve", digest)
     assert disks(states) == {"payments"}
 
 

@@ -12,20 +12,17 @@ from tests.support.worlds.world import World
 pytestmark = pytest.mark.tools
 
 
-@pytest.mark.parametrize("release", since("0.1.0+fc6d777"))
+@pytest.mark.parametrize("release", since("0.13.0"))
 @pytest.mark.every_release
 def test_a_plan_file_applies_its_changes(world: World, states: StateServer, release: str) -> None:
-    """The plans of 0.1.0+fc6d777 cover no update that follows from a changed output."""
-    follows = release != "0.1.0+fc6d777"
     assumed = states.states["/reviewed/assumed"]
 
-    ended = world.reconcile("-e", "reviewed", "--plan", FIXTURE / release / "plan.json", exits=0 if follows else 2)
+    ended = world.reconcile("-e", "reviewed", "--plan", FIXTURE / release / "plan.json")
 
-    follow_on = "executed" if follows else "awaiting-approval"
-    assert ended.verdicts("reviewed") == {"producer": "executed", "previewed": "executed", "assumed": follow_on}
+    assert ended.verdicts("reviewed") == {"producer": "executed", "previewed": "executed", "assumed": "executed"}
     assert b"password-2" in states.states["/reviewed/producer"]
     assert b"password-producer-2" in states.states["/reviewed/previewed"]
-    assert (states.states["/reviewed/assumed"] != assumed) == follows
+    assert states.states["/reviewed/assumed"] != assumed
 
 
 @pytest.mark.parametrize(

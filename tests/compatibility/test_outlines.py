@@ -15,7 +15,7 @@ from tests.support.worlds.world import World
 pytestmark = [
     pytest.mark.tools,
     pytest.mark.parametrize("program", ["tofu", pytest.param("terraform", marks=pytest.mark.long)]),
-    pytest.mark.parametrize("release", since("0.10.0")),
+    pytest.mark.parametrize("release", since("0.13.0")),
 ]
 
 

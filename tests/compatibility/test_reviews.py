@@ -13,7 +13,7 @@ from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import TOKEN, serve_github
 from tests.support.worlds.world import World
 
-since_0_2 = pytest.mark.parametrize("release", since("0.2.0"))
+since_0_13 = pytest.mark.parametrize("release", since("0.13.0"))
 
 
 @pytest.fixture(params=["removing", pytest.param("replacing", marks=pytest.mark.tools)])
@@ -25,7 +25,7 @@ def environment(request: pytest.FixtureRequest, world: World) -> str:
     return request.param
 
 
-@since_0_2
+@since_0_13
 @pytest.mark.parametrize(
     ("environment", "report"),
     [
@@ -43,7 +43,7 @@ def test_a_shown_file_allows_its_destruction(world: World, release: str, environ
     world.nyl("status", "-e", environment)
 
 
-@since_0_2
+@since_0_13
 @pytest.mark.every_release
 def test_a_plan_comment_allows_its_destruction(world: World, release: str, environment: str) -> None:
     fixture = FIXTURE / release
@@ -55,7 +55,7 @@ def test_a_plan_comment_allows_its_destruction(world: World, release: str, envir
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", since("0.6.0"))
+@since_0_13
 @pytest.mark.every_release
 def test_a_plan_comment_allows_no_teardown_that_it_marked_as_pending(tmp_path: Path, release: str) -> None:
     fixture = FIXTURE / release / "pending"
@@ -69,7 +69,7 @@ def test_a_plan_comment_allows_no_teardown_that_it_marked_as_pending(tmp_path: P
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", since("0.3.0"))
+@since_0_13
 def test_a_result_comment_is_kept_next_to_that_of_a_later_run(world: World, release: str) -> None:
     merged = world.git("rev-parse", "HEAD")
     recorded_run = push(merged)

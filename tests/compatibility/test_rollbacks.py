@@ -10,7 +10,7 @@ from tests.support.actions.steps import StepsRun
 from tests.support.worlds import pipeline
 from tests.support.worlds.world import World
 
-pytestmark = pytest.mark.parametrize("release", since("0.10.0"))
+pytestmark = pytest.mark.parametrize("release", since("0.13.0"))
 
 
 @pytest.fixture

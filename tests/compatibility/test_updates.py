@@ -1,7 +1,4 @@
-"""A release's digests and plan files still apply an in-place update, with sensitive values and `plantimestamp()`.
-
-The digests of 0.9.0 also cover the attributes that the update does not change.
-"""
+"""A release's digests and plan files still apply an in-place update, with sensitive values and `plantimestamp()`."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,11 +13,8 @@ from tests.support.servers.state_server import StateServer
 from tests.support.tools import tool
 from tests.support.worlds.world import World
 
-pytestmark = [
-    pytest.mark.tools,
-    pytest.mark.parametrize("program", KINDS),
-    pytest.mark.parametrize("release", since("0.9.0")),
-]
+pytestmark = [pytest.mark.tools, pytest.mark.parametrize("program", KINDS)]
+since_0_13 = pytest.mark.parametrize("release", since("0.13.0"))
 
 
 @pytest.fixture
@@ -44,6 +38,7 @@ def plan(release: str, program: str) -> Path:
 
 
 @pytest.mark.every_release
+@pytest.mark.parametrize("release", since("0.9.0"))
 def test_an_upgrade_runs_no_unit(world: World, states: StateServer, program: str) -> None:
     declare_size(world, "small").commit()
 
@@ -51,6 +46,19 @@ def test_an_upgrade_runs_no_unit(world: World, states: StateServer, program: str
     assert states.requests == []
 
 
+@pytest.mark.parametrize("release", ["0.9.0"])
+def test_a_unit_with_a_digest_from_before_0_13_waits_with_its_new_one(world: World, program: str, plan: Path) -> None:
+    unit = f"{program}-manual"
+    options = ("-e", program, "--unit", unit)
+
+    waiting = world.reconcile(*options, "--approve", approval(plan, program, unit), exits=2)
+    assert waiting.verdicts(program)[unit] == "awaiting-approval"
+
+    digest = waiting.unit(unit, program)["changeDigest"]
+    assert world.reconcile(*options, "--approve", f"{unit}={digest}").verdicts(program)[unit] == "executed"
+
+
+@since_0_13
 def test_a_digest_applies_its_update(world: World, states: StateServer, program: str, plan: Path) -> None:
     unit = f"{program}-manual"
 
@@ -60,6 +68,7 @@ def test_a_digest_applies_its_update(world: World, states: StateServer, program:
 
 
 @pytest.mark.long
+@since_0_13
 def test_the_form_accepts_a_digest_without_its_unit(
     world: World, states: StateServer, program: str, plan: Path
 ) -> None:
@@ -75,6 +84,7 @@ def test_the_form_accepts_a_digest_without_its_unit(
     assert b"password-large" in states.states[f"{SERVER}/{unit}"], step.text
 
 
+@since_0_13
 def test_a_digest_does_not_undo_a_later_resize(world: World, states: StateServer, program: str, plan: Path) -> None:
     unit = f"{program}-manual"
     address = f"{SERVER}/{unit}"
@@ -85,6 +95,7 @@ def test_a_digest_does_not_undo_a_later_resize(world: World, states: StateServer
     assert ended.verdicts(program)[unit] == "awaiting-approval"
 
 
+@since_0_13
 def test_a_plan_file_applies_a_manual_unit_once_it_is_approved(world: World, program: str, plan: Path) -> None:
     unit = f"{program}-manual"
     unapproved = world.reconcile("-e", program, "--plan", plan, exits=2)
@@ -94,6 +105,7 @@ def test_a_plan_file_applies_a_manual_unit_once_it_is_approved(world: World, pro
     assert approved.verdicts(program)[unit] == "executed"
 
 
+@since_0_13
 def test_a_plan_file_applies_with_the_digest_that_a_job_copied(world: World, program: str, plan: Path) -> None:
     unit = f"{program}-manual"
     world.environ["NYL_COPIED_DIGESTS"] = unit

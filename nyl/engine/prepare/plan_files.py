@@ -38,7 +38,7 @@ class _Section(Struct, frozen=True):
 
     units: Mapping[str, ReviewedUnit]
     project: str | None = None
-    """The `project_digest` of the planned project. None after a failure, with --teardown, or from an older nyl."""
+    """The `project_digest` of the planned project. None after a failure, or with --teardown."""
     replaces: str | None = None
     """The commit that was deployed when the plan was made. Set only if that deployment or the plan used --source."""
     diagnostics: tuple[_Diagnostic, ...] = ()

@@ -19,7 +19,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from nyl.core.canonical import keyed_digest
 from nyl.core.masking import MASK
 from nyl.core.pointers import field_path, with_parents
 from nyl.core.text import enumerated
@@ -58,7 +57,7 @@ class Ceiling(Struct, frozen=True):
 
 def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
     """Describe how a plan exceeds the reviewed one, or return ""."""
-    if has_reviewed_digest(planned, ceiling):
+    if planned.digest == ceiling.digest:
         return ""
     if ceiling.is_unplanned:
         listed = enumerated(destructions_and_invocations(planned.resources or ()) or planned.destructions or ())
@@ -72,18 +71,6 @@ def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
     if ceiling.values is not None and planned.values is not None and not ceiling.ignores_updates:
         return _describe_excess_by_value(planned, ceiling, ceiling.values)
     return _describe_excess_by_action(planned.resources, ceiling)
-
-
-def has_reviewed_digest(planned: Planned, ceiling: Ceiling) -> bool:
-    """Return whether a plan is exactly the reviewed one."""
-    if ceiling.digest is None:
-        return False
-    # If an earlier nyl version made the reviewed plan, its digest may be the one that is now called `former_digest`.
-    fresh_digests = (planned.digest, planned.former_digest)
-    if ceiling.digest in fresh_digests:
-        return True
-    # That version may also have left the execution key out of the digest, so add the key and compare again.
-    return keyed_digest(ceiling.digest, ceiling.key) in fresh_digests
 
 
 def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceiling) -> str:

@@ -9,7 +9,7 @@ Likewise, a one-time script must not run again because a person marks a leaked o
 receipt, without that value. Throughout, `recorded` is the unit's desired document in nyl's state.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from itertools import combinations, islice
 from typing import Any
 
@@ -46,7 +46,8 @@ def _matches_with_unused_files(driver: Driver, spec: Mapping[str, Any], inputs: 
     """Check by hashing all files, as the earlier version did. This matches unless `dev.tfvars` was edited since."""
     if not any(file.unused for file in inputs.files):
         return False
-    return receipt.execution_key == key_with_unused_files(driver, spec, inputs, was_hashed=lambda _path: True)
+    all_files = tuple(replace(file, unused=False) for file in inputs.files)
+    return receipt.execution_key == execution_key(driver, spec, replace(inputs, files=all_files))
 
 
 def _only_unused_files_changed(
@@ -73,14 +74,6 @@ def _only_marks_changed(driver: Driver, spec: Mapping[str, Any], inputs: InputRe
         return False
     earlier_specs = ({**spec, "outputs": outputs} for outputs in _outputs_before_marks(spec))
     return any(execution_key(driver, earlier, inputs) == receipt.execution_key for earlier in earlier_specs)
-
-
-def key_with_unused_files(
-    driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, was_hashed: Callable[[str], bool]
-) -> str:
-    """Return the key in an old receipt or approval, which also covers each unused file that `was_hashed`."""
-    files = (replace(file, unused=False) if file.unused and was_hashed(file.path) else file for file in inputs.files)
-    return execution_key(driver, spec, replace(inputs, files=tuple(files)))
 
 
 def without_upgrade_reruns(

@@ -31,7 +31,6 @@ from nyl.engine.rules.ceilings import (
     destructions_and_invocations,
     differing_attributes,
     differing_pointers_by_address,
-    has_reviewed_digest,
 )
 from nyl.engine.rules.lost_resources import lost_resources
 from nyl.engine.rules.permissions import Permission, outline_digest
@@ -52,8 +51,7 @@ def check_change(planned: Planned, permission: Permission, policies: "Sequence[P
 
     `policies` are the results of the plan's policy checks. A failed check may need a *waiver*, an approval by digest.
     """
-    # An approval may have the plan's outline digest, or its digest from an earlier nyl version (`former_digest`).
-    # Replace either one with `planned.digest`, so that the checks compare a single digest.
+    # An approval may have the plan's outline digest. Replace it, so that the checks compare only `planned.digest`.
     permission = permission.with_change_digest(planned, policies)
     first_stop = next(_stops_in_order(planned, permission), None)
     stop = _with_waiver(first_stop, policies)
@@ -117,7 +115,7 @@ def _unreviewed_stop(cause: Cause, why: str, planned: Planned, ceiling: Ceiling)
     is_varying_script = planned.digest == ceiling.key
     if cause is Cause.OUTSIDE_PLAN and is_varying_script:
         why = "the `plan` step prints different text each time, so approve the digest of the unit's inputs"
-    elif ceiling.digest not in (None, planned.digest, planned.former_digest):  # The reviewed plan has another digest.
+    elif ceiling.digest not in (None, planned.digest):  # The reviewed plan has another digest.
         reviewed_hex = str(ceiling.digest).partition(":")[2]
         why += f"; the reviewed digest began with {reviewed_hex[:12]}"
     text = with_new_digest(f"{NOT_REVIEWED}: {why}", planned.digest)
@@ -207,7 +205,7 @@ def _may_be_due_to_unstable_value(planned: Planned, permission: Permission) -> b
         return True
     # The digest also covers values that are not compared above, such as a timestamp in a script's plan or in a deleted
     # object. If the digest differs although the plan has no new action, such a value may have changed.
-    has_other_digest = ceiling.digest is not None and not has_reviewed_digest(planned, ceiling)
+    has_other_digest = ceiling.digest not in (None, planned.digest)
     return has_other_digest and _actions(planned.resources).issubset(_actions(ceiling.resources))
 
 

@@ -79,10 +79,7 @@ class ShownEnvironment(Struct, frozen=True):
     uncompared: tuple[str, ...] = ()
     """The units that could not be compared with the base branch. They are not in `units` either."""
     pending_destructions: dict[str, PendingDestructions] = {}
-    """The pending changes of the *partly pending* units, whose own changes are in `units`.
-
-    The pending changes must stay out of `units`, because earlier releases of nyl would count them as approved.
-    """
+    """The pending changes of the *partly pending* units, whose own changes are in `units`."""
     since: tuple[int, ...] = ()
     """For each entry of `changes()`, in that order, the Unix time since which the comment has shown it.
 
@@ -99,7 +96,7 @@ class ShownEnvironment(Struct, frozen=True):
         return [(unit, change) for unit in self.units for change in changes_in(self.displayed(unit))]
 
     def first_shown(self, last_edit: int) -> dict[tuple[str, Change], int]:
-        """Return when each change was first shown. nyl 0.12.0 wrote no `since`, so its changes get `last_edit`."""
+        """Return when each change was first shown. In a comment that was too long for `since`, that is `last_edit`."""
         changes = self.changes()
         if len(self.since) != len(changes):
             return dict.fromkeys(changes, last_edit)

@@ -65,7 +65,6 @@ def without_built_values(planned: Planned, document: Any, unit: ResolvedUnit, ke
         values={change.address: variables for change in resources},
         outputs=_unchanged(planned.outputs or {}, document),
         outline="",
-        former_digest="",
     )
 
 

@@ -96,8 +96,6 @@ class LazyPlan:
             document=plan_json,
             state_version=self.state_version,
             outline=change.outline,
-            former_digest=change.former_digest,
-            former_outline=change.former_outline,
         )
         unit = self.workdir.unit
         if "prepare" not in unit.spec:

@@ -20,7 +20,7 @@ from tests.engine.rules.tables import table
 UPDATE = ResourceChange("web", ResourceAction.UPDATE)
 DELETE = ResourceChange("disk", ResourceAction.DELETE)
 VALUES = {"web": {"/size": "2", "/tags/at": "later"}}
-FRESH = Planned("", "new", None, (UPDATE, DELETE), values=VALUES, outline="outline", former_digest="former")
+FRESH = Planned("", "new", None, (UPDATE, DELETE), values=VALUES, outline="outline")
 OUTLINE = outline_digest(FRESH)
 REVIEWED = Ceiling("old", FRESH.resources, values={"web": {"/size": "2", "/tags/at": "earlier"}})
 UNATTENDED = replace(REVIEWED, ignores_values=True, ignores_copied_digest=True)
@@ -65,13 +65,13 @@ def test_other_stops_offer_no_outline(planned, permission):
     assert (stop.outline_digest, stop.differing_attributes, varying_plan_advice(stop)) == ("", (), "")
 
 
-@pytest.mark.parametrize(("digest", "is_outline"), [("new", False), ("former", False), (OUTLINE, True)])
+@pytest.mark.parametrize(("digest", "is_outline"), [("new", False), (OUTLINE, True)])
 def test_each_digest_approves_its_own_plan_and_no_other(digest, is_outline):
     consents = (Consent("key", digest), SeenPlan(digest=digest))
     permission = Permission(REVIEWED, consents, destruction_needs_showing=True, destruction_needs_digest=True)
     assert (check_change(FRESH, permission), permission.is_by_outline(FRESH)) == (None, is_outline)
 
-    other_values = replace(FRESH, digest="newer", former_digest="other")
+    other_values = replace(FRESH, digest="newer")
     assert (check_change(other_values, permission) is None) is is_outline
     assert check_change(replace(other_values, outline="other"), permission)
 
@@ -81,17 +81,6 @@ def test_each_attribute_is_named_once_before_any_is_repeated():
     updates = tuple(replace(UPDATE, address=address) for address in values)
     stop = check_change(replace(FRESH, resources=updates, values=values), Permission(Ceiling("a", updates, values={})))
     assert stop.differing_attributes == ("mail.time", "web.ami", "search.time")
-
-
-def test_the_outline_of_an_earlier_execution_key_approves():
-    permission = Permission(REVIEWED, (Consent("key", OUTLINE), SeenPlan(digest=OUTLINE)))
-    with_new_key = replace(FRESH, outline="new")
-    assert check_change(with_new_key, permission)
-    assert check_change(replace(with_new_key, former_outline=FRESH.outline), permission) is None
-
-
-def test_a_plan_file_with_the_former_digest_applies():
-    assert check_change(FRESH, Permission(Ceiling("former"))) is None
 
 
 @table(

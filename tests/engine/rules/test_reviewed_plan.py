@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from nyl.core.canonical import digest, keyed_digest
+from nyl.core.canonical import digest
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, LeavingEffect
@@ -244,7 +244,6 @@ KEEPS = Planned("changes", "new", ())
         "not shown, no destruction": (shown(), KEEPS, False),
         "the preview listed actions": (below(resources=_changes("update")), TEXT_ONLY, True),
         "the plan listed no action": (below("old", ()), TEXT_ONLY, True),
-        "an earlier release's digest": (below("old", key="key"), Planned("", keyed_digest("old", "key")), False),
     },
 )
 def test_a_plan_without_resource_actions_is_limited_too(limit, planned, stops):

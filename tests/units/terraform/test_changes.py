@@ -154,7 +154,7 @@ def test_an_updates_digest_covers_its_edits_and_its_outline_their_names(differen
 @pytest.mark.parametrize(("actions", "binds"), [(["no-op"], False), (["delete"], True), (["delete", "create"], True)])
 def test_a_destruction_binds_unchanged_attributes_but_a_move_does_not(actions, binds):
     first, second = (database(actions, time=time, entry={"previous_address": "aws_db.old"}) for time in (1, 2))
-    assert (first.digest != second.digest, first.digest == first.former_digest) == (binds, binds)
+    assert (first.digest != second.digest) is binds
     assert first.outline == second.outline
 
 

@@ -19,7 +19,7 @@ from nyl.units.terraform.analysis.configuration import NOT_LITERAL, SUFFIXES, re
 from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan, cached_scan
 from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
 
-__all__ = ["discover_inputs", "is_alternative_file", "version_files"]
+__all__ = ["discover_inputs", "version_files"]
 
 _ARGUMENT_SUFFIXES = (".tfvars", ".tfvars.json", ".tfbackend")
 """The files for `-var-file` and `-backend-config`."""
@@ -50,7 +50,7 @@ def discover_inputs(
     found = cached_scan(_scan, tree, request, RecordingVariables(variables, has_private_file))
     if "files" in spec or (found.unused and variables.has_extra_arguments):
         return replace(found, unused=frozenset())
-    alternatives = {path for path in found.unused if is_alternative_file(spec, path)}
+    alternatives = {path for path in found.unused if _is_alternative_file(spec, path)}
     unused = alternatives | _files_of_nested_roots(tree, root, program, found)
     return replace(found, unused=frozenset(unused - project.files))
 
@@ -62,7 +62,7 @@ def _scan(tree: SourceTree, request: RootScan, variables: RecordingVariables) ->
     return scan_root(tree, request, variables)
 
 
-def is_alternative_file(spec: Mapping[str, Any], path: str) -> bool:
+def _is_alternative_file(spec: Mapping[str, Any], path: str) -> bool:
     """Return whether a path is a variable or backend file, and the unit selects its own with the spec."""
     if not (spec.get("varFiles") or spec.get("backendFiles")):
         return False
