@@ -45,7 +45,6 @@ class Reader:
 
     * `limit` is the maximum number of nodes after expanding aliases, and `depth` is the maximum nesting.
     * `rules` resolves scalars. The default is YAML 1.2, and Kubernetes manifests use kubectl's rules.
-    * `offset` is added to reported lines when parsing part of a file.
     * `on_duplicate(key, line)` is called for a duplicate key instead of raising an error. The last value wins.
     * `text_fields` are the key paths of lists and mappings whose entries are passed on as text. With
       `("spec", "command")`, the `0755` in `command: [chmod, 0755, run.sh]` stays a string.
@@ -57,7 +56,6 @@ class Reader:
         file: str,
         limit: int,
         rules: ScalarRules | None = None,
-        offset: int = 0,
         on_duplicate: Callable[[str, int], None] | None = None,
         text_fields: Collection[tuple[str, ...]] = (),
         depth: int = DEPTH_LIMIT,
@@ -67,7 +65,6 @@ class Reader:
         self._depth_limit = depth
         self._file = file
         self._node_limit = limit
-        self._offset = offset
         self._rules = rules or StrictRules()
         self._resolve_plain = self._rules.plain
         self._node_count = 0
@@ -98,7 +95,7 @@ class Reader:
                 line, stray = line_and_stray
                 self._reject(stray.reason, line, stray.fix, malformed=True, is_stray_text=True)
             reason = ", ".join(part for part in (error.context, error.problem) if part)
-            fix = syntax_fix(reason, start + self._offset)
+            fix = syntax_fix(reason, start)
             self._reject(_reworded(reason), _marked_line(mark), fix, malformed=True)
         except yaml.reader.ReaderError as error:
             line = text.count(b"\n", 0, error.position) + 1
@@ -168,11 +165,11 @@ class Reader:
         return result
 
     def _report_duplicate(self, key: str, first_event: Any, event: Any) -> None:
-        line = _line(event) + self._offset
+        line = _line(event)
         if self._on_duplicate is not None:
             self._on_duplicate(key, line)
             return
-        reason = f"duplicate key {key!r} on line {_line(first_event) + self._offset} and line {line}"
+        reason = f"duplicate key {key!r} on line {_line(first_event)} and line {line}"
         self._reject(reason, _line(event), "remove one of the duplicate keys", malformed=True)
 
     def _read_merge(self, parser: Any, event: Any, depth: int, explicit_keys: Collection[str]) -> dict[str, Any]:
@@ -223,7 +220,7 @@ class Reader:
         """Pass an unknown tag to `on_unknown_tag`, if that is set. Return whether it was passed."""
         if self._on_unknown_tag is None or event.tag in _TYPE_TAGS:
             return False
-        self._on_unknown_tag(event.tag, _line(event) + self._offset)
+        self._on_unknown_tag(event.tag, _line(event))
         return True
 
     def _stays_text(self, text: str, depth: int) -> bool:
@@ -292,7 +289,7 @@ class Reader:
     ) -> NoReturn:
         """Raise the error. Unless `malformed`, the YAML is valid but unsupported. `line` is 0 if it is unknown."""
         raise YamlError(
-            Location(self._file, line and line + self._offset),
+            Location(self._file, line),
             reason,
             fix,
             unsupported=not malformed,

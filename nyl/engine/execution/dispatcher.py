@@ -117,40 +117,34 @@ class Dispatcher:
             deadlines.append(free_at + max(queued_timeouts) * rounds)
         return max(deadlines, default=None)
 
-    def withdraw(self, names: Collection[str] | None = None) -> frozenset[str]:
-        """Cancel and return the units that no thread has picked up yet. `names` limits this to some units."""
-        wanted = self._pending_futures if names is None else self._pending_futures.keys() & names
-        withdrawn = frozenset(name for name in wanted if self._pending_futures[name].cancel())
+    def withdraw(self) -> frozenset[str]:
+        """Cancel and return the units that no thread has picked up yet."""
+        withdrawn = frozenset(name for name, future in self._pending_futures.items() if future.cancel())
         for name in withdrawn:
             del self._pending_futures[name]
         return withdrawn
 
-    def ended(
-        self, cancellation: CancellationToken, *, wait: bool, linger: float, patience: float = math.inf
-    ) -> list[Ended | Evaluated]:
+    def ended(self, cancellation: CancellationToken, *, wait: bool, linger: float) -> list[Ended | Evaluated]:
         """Return the units and evaluations that have finished.
 
-        With `wait`, block up to `patience` seconds for the first result, unless no unit is running or the run is
-        cancelled. Then wait up to `linger` seconds for more results, so that they share a push.
+        With `wait`, block until the first result, unless no unit is running or the run is cancelled. Then wait up to
+        `linger` seconds for more results, so that they share a push.
         """
         results: list[Ended | Evaluated] = []
         if wait:
-            self._wait_for_first(results, cancellation, patience)
+            self._wait_for_first(results, cancellation)
         self._wait_for_more(results, linger)
         while not self._results.empty():
             self._take_result(results, 0)
         return results
 
-    def _wait_for_first(
-        self, results: list[Ended | Evaluated], cancellation: CancellationToken, seconds: float
-    ) -> None:
+    def _wait_for_first(self, results: list[Ended | Evaluated], cancellation: CancellationToken) -> None:
         was_cancelled = cancellation.cancelled
         while self._pending_futures and not results:
             # Return when a cancellation arrives, so that the scheduler sees it. Later calls await the running units.
-            if seconds <= 0 or cancellation.cancelled != was_cancelled:
+            if cancellation.cancelled != was_cancelled:
                 return
             self._take_result(results, _CANCEL_POLL_SECONDS)
-            seconds -= _CANCEL_POLL_SECONDS
 
     def _wait_for_more(self, results: list[Ended | Evaluated], seconds: float) -> None:
         until = self._clock.monotonic() + seconds

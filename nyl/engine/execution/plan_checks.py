@@ -6,9 +6,8 @@ and the report shows the plan and the reason. If a policy denies the plan, `db` 
 Some drivers submit their plan to nyl before their first effect, and wait for the answer. For all others, nyl first
 requests a separate plan, and then allows only a change with the same digest.
 
-The run's limits are a `Permission`. The parameter `allowed` is either that or only an approved change digest. If a plan
-exceeds the limits, `check_change` returns the reason as a `Stop`. The unit's outcome is then `LimitExceeded`, a
-subclass of `AwaitingApproval` that adds the reason and the plan.
+The run's limits are a `Permission`. If a plan exceeds them, `check_change` returns the reason as a `Stop`. The unit's
+outcome is then `LimitExceeded`, a subclass of `AwaitingApproval` that adds the reason and the plan.
 """
 
 from collections.abc import Callable
@@ -20,7 +19,6 @@ from nyl.engine.model.stops import Stop
 from nyl.engine.rules.ceilings import differing_attributes
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.plan_stops import LimitExceeded, check_change, with_new_digest
-from nyl.engine.rules.reviewed_plan import AllowedChange, as_permission
 from nyl.engine.rules.volumes import removal_warnings
 from nyl.units.context import UnitContext, reset_checkout
 from nyl.units.driver import ResolvedUnit
@@ -33,7 +31,7 @@ _Outcome = TypeVar("_Outcome")
 
 
 def apply_with_submitted_plan(
-    allowed: AllowedChange,
+    permission: Permission,
     context: UnitContext,
     unit: ResolvedUnit,
     apply: Callable[[], _Outcome],
@@ -42,7 +40,6 @@ def apply_with_submitted_plan(
     """Run the driver with `apply`. The driver submits its plan to `context.check_plan`, which this function sets."""
     from nyl.units.execution import sanitized_plan
 
-    permission = as_permission(allowed)
     has_limits_or_policies = permission.needs_plan or permission.approved_digest or policies
     if not has_limits_or_policies:
         return apply()
@@ -81,7 +78,7 @@ def apply_with_submitted_plan(
 
 
 def apply_after_separate_plan(
-    allowed: AllowedChange,
+    permission: Permission,
     context: UnitContext,
     plan: Callable[[], PlanOutcome],
     apply: Callable[[], _Outcome],
@@ -92,7 +89,6 @@ def apply_after_separate_plan(
     The driver finds the checked plan's digest in `context.approved_digest`, and must stop if its change differs. If the
     only limit is an approved digest, that comparison is enough, so `plan` is skipped.
     """
-    permission = as_permission(allowed)
     needs_more_than_digest = permission.needs_plan or policies is not None
     if not needs_more_than_digest:
         context.approved_digest = permission.approved_digest

@@ -76,7 +76,6 @@ class PolicySet:
     def __init__(
         self, workspace: Workspace, commit: str, base_branch: str | None, default_tip: str | None = None
     ) -> None:
-        self._workspace = workspace
         self._own = _policies_at(workspace, commit, "the pull request" if base_branch else "the checkout")
         if base_branch:
             base_commit = _base_commit(workspace, base_branch, is_required=bool(self._own))

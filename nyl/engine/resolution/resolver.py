@@ -200,7 +200,6 @@ class Resolver:
         ledger: Ledger,
         rules: RunRules | None = None,
         complete: CompletionOf = unchanged_completion,
-        review: Reviewer | None = None,
         promotions: Promotions | None = None,
         source: SourceFacts | None = None,
         rotated: RotatedSecrets | None = None,
@@ -219,7 +218,7 @@ class Resolver:
         # These decide whether a unit runs with that key.
         self.ledger = ledger
         self._rules = rules or RunRules()
-        self._reviewer = review
+        self._reviewer: Reviewer | None = None
         self._source = source or SourceFacts()
         self._rotated_secrets = rotated
 

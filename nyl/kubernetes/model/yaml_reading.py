@@ -64,13 +64,12 @@ class ParsedManifest(Struct, frozen=True):
 def read_manifests(
     text: str,
     file: str,
-    first_line: int = 1,
     on_duplicate: Callable[[str, int], None] | None = None,
     *,
     reject_sops: bool = False,
     on_unknown_tag: Callable[[str, int], None] | None = None,
 ) -> list[ParsedManifest]:
-    """Parse text that starts at `first_line` of `file`, flattening lists and skipping empty documents.
+    """Parse the text of `file`, flattening lists and skipping empty documents.
 
     A duplicate key is an error unless `on_duplicate` is set: it receives the key and line, and the last value wins.
     Likewise, `on_unknown_tag` receives a tag that kubectl ignores, which is otherwise an error.
@@ -78,12 +77,12 @@ def read_manifests(
     """
     lines = text.splitlines() if _SOURCE_COMMENT in text else None  # valid YAML has the same line breaks as Python
     limit = ALIAS_LIMIT + len(text) // 2
-    reader = Reader(file, limit, KubectlRules(), first_line - 1, on_duplicate, on_unknown_tag=on_unknown_tag)
+    reader = Reader(file, limit, KubectlRules(), on_duplicate, on_unknown_tag=on_unknown_tag)
     manifests = []
     for index, (value, line) in enumerate(reader.documents(text.encode("utf-8", "surrogatepass"))):
         if value is None:
             continue
-        location = Location(file, line + first_line - 1)
+        location = Location(file, line)
         if reject_sops and is_sops_document(value):
             raise SopsEncrypted("the document", location)
         source = _helm_source(lines, line) if lines else None

@@ -297,20 +297,17 @@ class Project:
         """Return whether discovery searches this file for resources."""
         return file in self._files.identities
 
-    def render(self, environment: Environment, names: Collection[str] | None = None) -> Rendering:
-        """Render and validate an environment's units, or only those in `names`. Raises all errors together."""
+    def render(self, environment: Environment) -> Rendering:
+        """Render and validate an environment's units. Raises all errors together."""
         problems = Problems()
-        rendering = self._render(environment, problems, names)
+        rendering = self.render_adding(environment, problems)
         problems.raise_any()
         return rendering
 
     def render_adding(self, environment: Environment, problems: Problems) -> Rendering:
         """Like `render`, but add the errors to `problems` instead of raising them, and return the valid units."""
-        return self._render(environment, problems, None)
-
-    def _render(self, environment: Environment, problems: Problems, names: Collection[str] | None) -> Rendering:
         selected = self.selected(environment)
-        return render_units(environment, selected, self._kinds, self._files, self._files.cache, problems, names)
+        return render_units(environment, selected, self._kinds, self._files, self._files.cache, problems)
 
     def spec_of(self, document: UnitDocument, environment: Environment) -> Mapping[str, Any] | None:
         """Render a spec like `checked_spec`, but return None instead of raising an error."""

@@ -98,10 +98,6 @@ class TemplateEngine:
         """Reset the counts of steps and memory. Call this once per template, so that its pieces share the limits."""
         self._environment.steps = self._environment.allocated = 0
 
-    def evaluate(self, text: str, context: Mapping[str, Any]) -> str:
-        """Render one piece to its final text, within the limits since the last `start`. Raises TemplateFailed."""
-        return self.insert(self.draft(text, context)).text
-
     def insert(self, draft: str) -> Insertion:
         """Replace a draft's placeholders. Raises TemplateFailed if the result is too large."""
         printed = self._printer.printed  # the value of every placeholder so far, by the placeholder's number

@@ -71,12 +71,9 @@ def render_units(
     texts: _SpecTexts,
     cache: Cache,
     problems: Problems,
-    names: Collection[str] | None = None,
 ) -> Rendering:
-    """Render the selected units, or only those in `names`, and add all errors to `problems`."""
+    """Render the selected units, and add all errors to `problems`."""
     documents = _index_by_name(environment, selected, problems)
-    if names is not None:
-        documents = {name: document for name, document in documents.items() if name in names}
     specs = _cached_specs(environment, documents.values(), kinds, texts, cache, problems)
     units = {}
     empty = set()

@@ -113,10 +113,6 @@ class Transport:
         self._auth = auth
         return self._send(method, url, auth=auth, **options)
 
-    def follow(self, response: "Response") -> "Response":
-        """GET a response's `Location` without credentials. `request` follows redirects itself. Raises RegistryError."""
-        return self._send("GET", self._location(response), auth=_Anonymous())
-
     def body(self, response: "Response") -> bytes:
         """Read a response body. Raises RegistryUnreachable if it is cut off, or RegistryError if it is too large."""
         data = bytearray()

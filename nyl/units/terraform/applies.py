@@ -1,6 +1,6 @@
 """Apply a saved Terraform or OpenTofu plan, and decide whether a failed apply can be retried.
 
-`run_apply` runs the tool, and collects what it reports in `ApplyMessages`. A teardown calls it through `apply_plan`.
+`run_apply` runs the tool, and collects what it reports in `ApplyMessages`. A teardown calls it directly.
 An execution calls it through `apply_and_claim`, which also records the new state's `lineage` (its ID) and `serial`
 (its version) in the unit's claim. If nyl can predict both, it does not read the new state.
 
@@ -58,11 +58,6 @@ class Applied(Struct, frozen=True):
     """Whether it is known that no resource was deleted, replaced or created again."""
     removes_output: bool
     """Whether an output or one of its keys was removed, so that units that read this state wait for an approval."""
-
-
-def apply_plan(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput | None = None) -> Mapping[str, Any]:
-    """Like `run_apply`, but return only the non-sensitive outputs."""
-    return run_apply(workdir, plan, version, held).outputs
 
 
 def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput | None = None) -> ApplyMessages:

@@ -17,9 +17,9 @@ def _value(text: str) -> Any:
     return read_manifests(f"{_HEAD}x: {text}\n", "f.yaml")[0].value["x"]
 
 
-def _rejection(text: str, first_line: int = 1) -> NylError:
+def _rejection(text: str) -> NylError:
     with pytest.raises(NylError) as caught:
-        read_manifests(text, "f.yaml", first_line)
+        read_manifests(text, "f.yaml")
     return caught.value
 
 
@@ -96,10 +96,10 @@ def test_keys_that_kubectl_rejects_are_rejected(key: str) -> None:
 
 
 def test_a_duplicate_key_is_rejected_with_both_lines() -> None:
-    error = _rejection(f"{_HEAD}data:\n  a: 1\n  b: 2\n  a: 3\n", first_line=11)
+    error = _rejection(f"{_HEAD}data:\n  a: 1\n  b: 2\n  a: 3\n")
     assert error.diagnostic.code is Code.YAML_INVALID
-    assert "line 14 and line 16" in error.diagnostic.message
-    assert str(error.diagnostic.location) == "f.yaml:16"
+    assert "line 4 and line 6" in error.diagnostic.message
+    assert str(error.diagnostic.location) == "f.yaml:6"
 
 
 def test_two_spellings_of_one_key_are_duplicates() -> None:
@@ -130,7 +130,6 @@ def test_only_mappings_are_merged(text: str) -> None:
 def test_documents_know_their_lines_and_empty_ones_are_left_out() -> None:
     text = f"# nothing\n---\n{_HEAD}---\n# nothing\n---\n\n{_HEAD}"
     assert [(each.line, each.index) for each in read_manifests(text, "f.yaml")] == [(3, 0), (9, 2)]
-    assert [each.line for each in read_manifests(text, "f.yaml", first_line=100)] == [102, 108]
 
 
 def test_the_source_that_helm_notes_above_a_document_is_kept() -> None:
@@ -205,16 +204,16 @@ def test_a_kind_that_ends_like_a_list_is_an_ordinary_object() -> None:
     ],
 )
 def test_documents_that_are_not_objects_are_rejected_with_their_location(text: str) -> None:
-    error = _rejection(f"{_HEAD}---\n{text}\n", first_line=5)
+    error = _rejection(f"{_HEAD}---\n{text}\n")
     assert error.diagnostic.code is Code.MANIFEST_INVALID
-    assert str(error.diagnostic.location) == "f.yaml:8"
+    assert str(error.diagnostic.location) == "f.yaml:4"
 
 
 @pytest.mark.parametrize("text", ["a: [}", "a: \ud800", "a: \0", "a: \x01", "[" * 500, "{{ x }}"])
 def test_invalid_yaml_is_rejected_with_its_location(text: str) -> None:
-    error = _rejection(f"\n{text}", first_line=10)
+    error = _rejection(f"\n{text}")
     assert error.diagnostic.code is Code.YAML_INVALID
-    assert str(error.diagnostic.location) == "f.yaml:11"
+    assert str(error.diagnostic.location) == "f.yaml:2"
 
 
 def test_only_what_aliases_repeat_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:

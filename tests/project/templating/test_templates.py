@@ -268,16 +268,6 @@ def test_a_disabled_unit_is_recognised(tmp_path: Path) -> None:
     assert (dict(rendering.units), rendering.disabled) == ({}, {"web"})
 
 
-def test_only_the_named_units_are_rendered(tmp_path: Path) -> None:
-    files = {
-        "e.yaml": ENVIRONMENT,
-        "u.yaml": UNIT,
-        "v.yaml": UNIT.replace("name: web", "name: api").replace("size", "x"),
-    }
-    project = project_of(tmp_path, files)
-    assert set(project.render(project.environments["dev"], ["web"]).units) == {"web"}
-
-
 def test_units_render_once_for_each_environment(tmp_path: Path) -> None:
     big = ENVIRONMENT.replace("dev", "prod").replace("small", "big")
     project = project_of(tmp_path, {"e.yaml": ENVIRONMENT, "p.yaml": big, "u.yaml": UNIT})

@@ -15,11 +15,9 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import NOT_LITERAL, SUFFIXES, read_module, version_files
+from nyl.units.terraform.analysis.configuration import NOT_LITERAL, SUFFIXES, read_module
 from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan, cached_scan
 from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
-
-__all__ = ["discover_inputs", "version_files"]
 
 _ARGUMENT_SUFFIXES = (".tfvars", ".tfvars.json", ".tfbackend")
 """The files for `-var-file` and `-backend-config`."""
