@@ -71,9 +71,7 @@ class CommentObjection(NamedTuple):
 class ActionInputs:
     """A step's parsed inputs, such as `plan_file` for the input `plan-file`."""
 
-    # Earlier releases published the fields up to `reason`, so their names and order must not change.
-    operation: Command
-    """The published name of `command`. It is unrelated to `operation_name`."""
+    command: Command
     environments: tuple[str, ...] = ()
     selectors: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -81,28 +79,14 @@ class ActionInputs:
     working_directory: str = "."
     comment: CommentMode = CommentMode.AUTO
     comment_key: str = ""
-    approve: tuple[str, ...] = ()
-    allow_teardown: bool = False
     summary: bool = True
     fail_on_waiting: bool | None = None
     """Whether waiting units fail the step. With None, they fail every command except `plan`."""
     token: str = field(default="", repr=False)
-    allow_teardown_of: tuple[str, ...] = ()
-    preview: bool = True
-    """Whether a plan includes provisional plans, as with `nyl plan --preview`. Unrelated to preview environments."""
-    compare: bool = False
-    """Whether to compare a plan with the plan in the merged pull request's comment."""
-    plan_file: str = ""
-    approve_plan: bool = False
-    stages: tuple[str, ...] = ()
-    """The deployment order, such as `("staging", "prod-*")`. `validate` expands it to lists of environment names."""
-    fail_on_unplanned: bool = False
-    path: str = ""
-    """The PromotionPath for `promote`."""
-    revision: str = ""
-    reason: str = ""
 
     # For `validate` and `select-pipelines`, which choose the environments that a workflow run deploys.
+    stages: tuple[str, ...] = ()
+    """The deployment order, such as `("staging", "prod-*")`. `validate` expands it to lists of environment names."""
     release_branches: tuple[str, ...] = ()
     skip_environments: tuple[str, ...] = ()
     require_environment: str = ""
@@ -111,6 +95,16 @@ class ActionInputs:
     """The entries of `github.pipelines` in nyl.toml to deploy. Each is a group of environments, such as one team's."""
 
     # For `wait`, `plan` and `reconcile`, which deploy the chosen environments.
+    preview: bool = True
+    """Whether a plan includes provisional plans, as with `nyl plan --preview`. Unrelated to preview environments."""
+    compare: bool = False
+    """Whether to compare a plan with the plan in the merged pull request's comment."""
+    fail_on_unplanned: bool = False
+    plan_file: str = ""
+    approve: tuple[str, ...] = ()
+    approve_plan: bool = False
+    allow_teardown: bool = False
+    allow_teardown_of: tuple[str, ...] = ()
     run_stages: tuple[tuple[str, ...], ...] = ()
     """The expanded stages that this workflow run deploys, such as `[["staging"], ["prod-eu", "prod-us"]]`."""
     plan_stages: tuple[tuple[str, ...], ...] | None = None
@@ -141,6 +135,10 @@ class ActionInputs:
     from_environment: str = ""
 
     # For other purposes.
+    path: str = ""
+    """The PromotionPath for `promote`."""
+    revision: str = ""
+    reason: str = ""
     cache_providers: bool = False
     preview_label: str = ""
     """The label that a pull request needs to keep its preview environment."""
@@ -153,11 +151,6 @@ class ActionInputs:
     objections: tuple[CommentObjection, ...] = ()
     subcommand: tuple[str, ...] = ()
     """The subcommand of `nyl preview` to run, with its arguments."""
-
-    @property
-    def command(self) -> Command:
-        """What the step does, such as `plan`."""
-        return self.operation
 
     @property
     def deploys_chosen_version(self) -> bool:
