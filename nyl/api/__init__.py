@@ -4,9 +4,11 @@ Helpers for a driver's tests are in `nyl.api.testing`. All other modules of nyl 
 """
 
 from nyl.cli.main import main
-from nyl.core.diagnostics import Diagnostic, Location
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.tool_result import ToolResult
+from nyl.project.units import OutputDeclaration
 from nyl.units.claims import ABSENT, ClaimSource, ClaimsResources, with_serial
 from nyl.units.driver import (
     Capability,
@@ -25,8 +27,10 @@ from nyl.units.driver import (
     confirms,
 )
 from nyl.units.ignoring import IgnoreFileInvalid, IgnoreRules, ignore_rules
-from nyl.units.inputs import DeclaredSource, DiscoveredInputs, InputFiles, Inputs, SourceField, literal_glob
+from nyl.units.inputs import DeclaredSource, DiscoveredInputs, Exclusion, InputFiles, Inputs, SourceField, literal_glob
 from nyl.units.outcomes import (
+    NO_VALUE,
+    UNKNOWN_VALUE,
     AwaitingApproval,
     Failed,
     FailureCategory,
@@ -40,6 +44,7 @@ from nyl.units.outcomes import (
     Removed,
     ResourceAction,
     ResourceChange,
+    ResourceValues,
     Succeeded,
     TeardownOutcome,
     Uncertain,
@@ -49,22 +54,27 @@ from nyl.units.outcomes import (
     Waiting,
 )
 from nyl.units.source_analysis import AnalyzesSource, Link, Links, SourceAnalysis, UnitDirectory
-from nyl.units.source_tree import SourceTree
+from nyl.units.source_tree import ResolvedPath, SourceTree
 from nyl.units.sources import SOURCE_SCHEMA, source_field
+from nyl.units.stopping import StopRequest
 
 __all__ = [
     "ABSENT",
+    "NO_VALUE",
     "SOURCE_SCHEMA",
+    "UNKNOWN_VALUE",
     "AnalyzesSource",
     "AwaitingApproval",
     "CancellationToken",
     "Capability",
     "ClaimSource",
     "ClaimsResources",
+    "Code",
     "DeclaredSource",
     "Diagnostic",
     "DiscoveredInputs",
     "Driver",
+    "Exclusion",
     "ExecutionContext",
     "Failed",
     "FailureCategory",
@@ -80,20 +90,26 @@ __all__ = [
     "NativeCommand",
     "NativeOutcome",
     "NotApplied",
+    "NylError",
     "Outcome",
+    "OutputDeclaration",
     "PlanOutcome",
     "Planned",
     "Plans",
     "ReceiptFacts",
     "RecoveryPolicy",
     "Removed",
+    "ResolvedPath",
     "ResolvedUnit",
     "ResourceAction",
     "ResourceChange",
+    "ResourceValues",
     "RunsNatively",
+    "Severity",
     "SourceAnalysis",
     "SourceField",
     "SourceTree",
+    "StopRequest",
     "Succeeded",
     "TeardownOrder",
     "TeardownOutcome",

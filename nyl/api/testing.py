@@ -9,11 +9,13 @@ from nyl.units.conformance import (
     interruption_problems,
     secret_problems,
 )
+from nyl.units.conformance.trials import ToolFault
 from nyl.units.context import UnitContext, private_folder
 from nyl.units.execution import execute, plan, tear_down, verify
 
 __all__ = [
     "OutputDeclaration",
+    "ToolFault",
     "UnitContext",
     "aftercare_problems",
     "driver_problems",

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from nyl.core.codes import Code
-from nyl.core.exits import Exit, worst
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.core.tracing import TracedError, untraced_errors
@@ -114,11 +113,6 @@ class NylError(TracedError):
     ) -> None:
         super().__init__(message, code.value)
         self.diagnostic = Diagnostic(code, message, fix, Severity.ERROR, environment, unit, location)
-
-    @property
-    def exit(self) -> Exit:
-        """The exit code that this error causes."""
-        return worst(diagnostic.code.exit for diagnostic in self.diagnostics)
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:

@@ -60,7 +60,7 @@ def _do_nothing() -> None:
 
 @dataclass
 class UnitContext:
-    """One unit's `nyl.units.driver.ExecutionContext`.
+    """One unit's `ExecutionContext`.
 
     A unit's files are checked out at the source commit, in `checkout`. A spec field that refers to files, such as an
     image's build context, can name another commit and get a checkout of its own. `checkouts`, `roots`, `commits` and

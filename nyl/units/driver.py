@@ -220,7 +220,7 @@ class ExecutionContext(Protocol):
 
         `resources` maps each name to an instance ID, such as a Terraform state's lineage, or to '' if the resource does
         not exist. Call it before the first effect, and return the failure if there is one. Call it again after creating
-        a resource, to record its ID. The driver must implement `nyl.units.claims.ClaimsResources`.
+        a resource, to record its ID. The driver must implement `ClaimsResources`.
         """
 
     def warn(self, message: str, fix: str) -> None:

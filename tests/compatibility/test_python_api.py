@@ -1,9 +1,11 @@
-"""The manual lists the Python API, and the calls that it has shown still work."""
+"""The Python API is complete, the manual lists it, and the calls that it has shown still work."""
 
 import inspect
 import re
+from collections.abc import Iterator
 from operator import attrgetter
 from pathlib import Path
+from typing import get_args
 
 import pytest
 
@@ -44,6 +46,46 @@ RELEASED_KEYWORDS = {
     "testing.execution_problems": "variables",
     "testing.interruption_problems": "variables",
 }
+INTERNAL_TYPES = {
+    *("OutputLoss", "PlanSection", "Volume"),  # in the fields that are marked "Internal"
+    *("Project", "SourceProject"),  # for the kinds that render the project's resources
+    *("CacheTable", "Masker", "RunnerValues", "TreeListing"),  # nyl creates them, and a driver at most passes them on
+    "Exit",  # `Code.exit`, which only the command line uses
+}
+
+
+def annotations_of(value) -> Iterator[object]:
+    """Yield the types of a function's parameters and result, or of a class's public fields, methods and properties."""
+    if inspect.isfunction(value):
+        yield from inspect.get_annotations(value).values()
+    elif inspect.isclass(value):
+        yield from (kind for name, kind in inspect.get_annotations(value).items() if not name.startswith("_"))
+        for name, member in vars(value).items():
+            if not name.startswith("_"):
+                yield from annotations_of(member.fget if isinstance(member, property) else member)
+    else:
+        yield from get_args(value)  # a union, such as `Outcome`
+
+
+def test_each_type_that_a_driver_constructs_or_compares_is_exported():
+    exported = {name: getattr(module, name) for module in (api, testing) for name in module.__all__}
+    sources = "".join(path.read_text() for path in (ROOT / "nyl").rglob("*.py"))
+    own_classes = set(re.findall(r"(?m)^class ([A-Z]\w*)", sources))
+
+    # Some annotations are strings that name a type which only the type checker imports, so compare their text.
+    annotations = " ".join(repr(kind) for value in exported.values() for kind in annotations_of(value))
+    used_classes = own_classes & set(re.findall(r"\w+", annotations))
+
+    assert used_classes - exported.keys() == INTERNAL_TYPES
+
+
+@pytest.mark.parametrize("pattern", ["docs/**/*.md", "examples/**/*.py", "tests/driver_package/**/*.py"])
+def test_drivers_import_only_the_api(pattern):
+    text = "\n".join(path.read_text() for path in ROOT.glob(pattern))
+    imports = re.findall(r"(?m)^\s*((?:from|import) nyl\b.*)", text)
+
+    assert imports
+    assert [line for line in imports if not re.match(r"\w+ nyl\.api\b|from nyl import api$", line)] == []
 
 
 @pytest.mark.parametrize("module", [api, testing])

@@ -4,12 +4,14 @@ import sys
 import tomllib
 from types import ModuleType
 
+import pytest
 import yaml
 
 from nyl.project.config import load_config
 from tests.driver_package.installed import laid_out_at
 from tests.project.templating.test_escaping import ENGINE
 from tests.support.manual import blocks, code_block, follow
+from tests.support.worlds.world import World
 
 DRIVERS = "docs/reference/drivers.md"
 
@@ -19,6 +21,21 @@ def test_the_driver_deploys_a_unit(tmp_path):
     laid_out_at(tmp_path, package["name"], package["entry-points"]["nyl.drivers"])
 
     follow(tmp_path, DRIVERS, environ={"PYTHONPATH": f"{tmp_path}:{tmp_path}/project"})
+
+
+@pytest.mark.slow
+def test_the_drivers_warnings_are_reported(tmp_path):
+    driver = code_block(DRIVERS, "# home_file.py").replace('(spec["file"],))', '(spec["file"],), discover=discover)')
+    driver = driver.replace("result = ", 'context.warn("It is copied.", "read it"); result = ')
+    (tmp_path / "home_file.py").write_text(f"{driver}\n{code_block(DRIVERS, 'def discover')}")
+    laid_out_at(tmp_path, "home-file", {"files.example.com/v1": "home_file:drivers"})
+    world = World(tmp_path).environment().write("units/motd.yaml", code_block(DRIVERS, "# units/motd.yaml"))
+    world.environ["PYTHONPATH"] = str(tmp_path)
+    world.write("motd.txt", "#include <news>").initialise()
+
+    [warning] = world.report("validate").diagnostics
+    assert (warning["code"], warning["severity"], warning["unit"]) == ("NYL-INPUT-UNTRACKED", "warning", "motd")
+    assert "It is copied." in str(world.reconcile().diagnostics)
 
 
 def test_the_driver_passes_its_conformance_test(tmp_path, monkeypatch):

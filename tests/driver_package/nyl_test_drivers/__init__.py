@@ -1,6 +1,6 @@
 """The kinds of `test.nyl.example/v1`: Probe, CommittedOnly, Waiter, Preview and Broken."""
 
-from nyl.units.driver import Driver
+from nyl.api import Driver
 from nyl_test_drivers.broken import Broken
 from nyl_test_drivers.committed import CommittedOnly
 from nyl_test_drivers.preview import Preview

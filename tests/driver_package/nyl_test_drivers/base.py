@@ -4,9 +4,7 @@ from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any
 
-from nyl.units.driver import Capability, ExecutionContext, RecoveryPolicy, ResolvedUnit
-from nyl.units.inputs import Inputs
-from nyl.units.outcomes import Outcome, Succeeded
+from nyl.api import Capability, ExecutionContext, Inputs, Outcome, RecoveryPolicy, ResolvedUnit, Succeeded
 
 GROUP = "test.nyl.example/v1"
 

@@ -6,9 +6,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from nyl.units.driver import Capability, ExecutionContext, ReceiptFacts, RecoveryPolicy, ResolvedUnit, TeardownOrder
-from nyl.units.outcomes import (
+from nyl.api import (
     AwaitingApproval,
+    Capability,
+    ExecutionContext,
     Failed,
     FailureCategory,
     NativeCommand,
@@ -16,7 +17,11 @@ from nyl.units.outcomes import (
     Outcome,
     Planned,
     PlanOutcome,
+    ReceiptFacts,
+    RecoveryPolicy,
     Removed,
+    ResolvedUnit,
+    TeardownOrder,
     TeardownOutcome,
 )
 from nyl_test_drivers.base import TestDriver

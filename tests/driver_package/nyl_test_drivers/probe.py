@@ -5,19 +5,25 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from nyl.units.driver import Capability, ExecutionContext, ReceiptFacts, RecoveryPolicy, ResolvedUnit
-from nyl.units.inputs import InputFiles, Inputs
-from nyl.units.outcomes import (
+from nyl.api import (
+    SOURCE_SCHEMA,
+    Capability,
+    ExecutionContext,
     Failed,
     FailureCategory,
+    InputFiles,
+    Inputs,
     InspectOutcome,
     NotApplied,
     Outcome,
+    ReceiptFacts,
+    RecoveryPolicy,
+    ResolvedUnit,
     Succeeded,
     Uncertain,
     Unknown,
+    source_field,
 )
-from nyl.units.sources import SOURCE_SCHEMA, source_field
 from nyl_test_drivers.base import GROUP, TestDriver
 
 _FINDINGS = ("applied", "not-applied", "unknown", "raise")

@@ -4,12 +4,17 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from nyl.units.driver import Capability, ExecutionContext, ReceiptFacts, RecoveryPolicy, ResolvedUnit, TeardownOrder
-from nyl.units.outcomes import (
+from nyl.api import (
+    Capability,
+    ExecutionContext,
     Failed,
     FailureCategory,
     Outcome,
+    ReceiptFacts,
+    RecoveryPolicy,
     Removed,
+    ResolvedUnit,
+    TeardownOrder,
     TeardownOutcome,
     Verified,
     VerifyOutcome,

@@ -273,7 +273,7 @@ def test_of_two_publishers_one_wins_and_the_other_is_reported(deploy: DeployBran
     winner = deploy.publish(rendered({WEB: "b"}))
     with pytest.raises(NylError, match="NYL-PUBLISH-OUTPACED") as lost:
         deploy.publish(rendered({WEB: "c"}), on=seen)
-    assert lost.value.exit == 1
+    assert lost.value.diagnostic.code.exit == 1
     assert deploy.head == winner
     assert deploy.publish(rendered({WEB: "c"})) is not None
     assert deploy.git("rev-parse", f"{REF}~1") == winner

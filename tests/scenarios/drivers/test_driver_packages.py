@@ -15,9 +15,7 @@ import os
 from datetime import timedelta
 from pathlib import Path
 
-from nyl.units.driver import Capability, RecoveryPolicy
-from nyl.units.inputs import Inputs
-from nyl.units.outcomes import Removed, Succeeded, Verified
+from nyl.api import Capability, Inputs, RecoveryPolicy, Removed, Succeeded, Verified
 
 with (Path(os.environ["HOME"]).parent / "imported").open("a") as imported:
     imported.write("once ")

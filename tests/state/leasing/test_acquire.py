@@ -126,7 +126,7 @@ def test_an_expired_run_with_results_must_be_imported_first(world: World, alice:
     bob.clock.instant += timedelta(hours=2)
     error = refusal(bob)
     assert error.diagnostic.code is Code.RUN_UNIMPORTED
-    assert error.exit is Exit.WAITING
+    assert error.diagnostic.code.exit is Exit.WAITING
     assert world.refs() == before
 
 

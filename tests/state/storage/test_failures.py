@@ -112,7 +112,7 @@ def test_a_rejected_lease_names_ref_text_and_setting(world: World, alice: Runner
     world.hook("update", REFUSE.format(ref="refs/nyl/*"))
     error = error_of(alice.take)
     assert error.diagnostic.code is Code.PUSH_REFUSED
-    assert error.exit is Exit.ERROR
+    assert error.diagnostic.code.exit is Exit.ERROR
     assert "refs/nyl/dev/lease" in error.diagnostic.message
     assert "rule 7 says no" in error.diagnostic.message
     assert "coordinationRefPrefix" in error.diagnostic.fix
@@ -240,7 +240,7 @@ def test_a_lost_lease_saves_results_only_on_the_run_ref(world: World, alice: Run
     broken(world, alice)
     error = error_of(lambda: session.checkpoint(DATABASE_DONE))
     assert error.diagnostic.code is Code.LEASE_LOST
-    assert error.exit is Exit.UNCERTAIN
+    assert error.diagnostic.code.exit is Exit.UNCERTAIN
     run = alice.store.read().runs[session.run.run]
     assert run.record.state is RunState.FINISHED
     assert run.checkpoints.keys() == {"database"}
