@@ -1,9 +1,12 @@
 """Check the generated reference, error codes and links."""
 
+import os
 import re
 import subprocess
 import tomllib
 from pathlib import Path
+
+import pytest
 
 from nyl.core.codes import Code
 from scripts.reference import outdated
@@ -19,6 +22,7 @@ PAGES = [
 _SHIPPED = ("nyl", "action.yml", "workflows", "scripts", "Dockerfile")
 
 
+@pytest.mark.only_if("NYL_TEST_RESOLUTION" not in os.environ, reason="each version of click formats usage differently")
 def test_generated_reference_is_current() -> None:
     assert outdated() == []
 
