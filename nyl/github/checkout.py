@@ -66,7 +66,7 @@ def is_own_push(context: ActionsContext) -> bool:
     return context.ref.startswith(_STATE_BRANCHES) or bool(parse_transition(context.pushed_message).trailers)
 
 
-def check_base(workspace: Workspace, request: PullRequest, head: CommitFacts, may_merge: bool = True) -> str | None:
+def check_base(workspace: Workspace, request: PullRequest, head: CommitFacts, may_merge: bool) -> str | None:
     """Ensure that the workspace has the base branch's changes to the project, and return that branch's tip.
 
     If HEAD lacks some of them, this merges the tip with HEAD and switches the workspace to the merge. It raises

@@ -83,7 +83,7 @@ def trigger_problems(repository: RepositoryFacts, branch: str | None, remote: st
 
 
 def missing_environment(
-    repository: RepositoryFacts, name: str, *, production: bool, promoted: bool, release_branch: str | None = None
+    repository: RepositoryFacts, name: str, *, production: bool, promoted: bool, release_branch: str | None
 ) -> Diagnostic:
     """Report a missing environment, which is an error only for production."""
     branch = release_branch or repository.default_branch
@@ -139,7 +139,7 @@ def branch_limit_problems(
     patterns: Sequence[RefPattern] | Unread | None,
     *,
     production: bool,
-    release_branch: str | None = None,
+    release_branch: str | None,
 ) -> Iterator[Diagnostic]:
     """Check that the environment's branch can deploy to it, and that no other ref can deploy to production.
 

@@ -365,7 +365,7 @@ def resolve_repository(
 
 
 def named_repository(
-    name: str, repositories: Mapping[str, GitRepository], location: Location | None = None
+    name: str, repositories: Mapping[str, GitRepository], location: Location | None
 ) -> RepositoryLocation:
     """Look up a GitRepository by name. Raises NYL-REPOSITORY-UNKNOWN."""
     if name not in repositories:

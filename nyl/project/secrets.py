@@ -158,7 +158,7 @@ def read_command(argv: Sequence[str], run: RunProgram) -> dict[str, str]:
     return secret_values(output, f"the output of {argv[0]}")
 
 
-def read_sops(path: Path, run: RunProgram, name: str = "") -> dict[str, str]:
+def read_sops(path: Path, run: RunProgram, name: str) -> dict[str, str]:
     """Decrypt a secrets file with sops. `name` is its path in errors. Raises NYL-SECRET-UNAVAILABLE."""
     name = name or str(path)
     if not path.is_file():

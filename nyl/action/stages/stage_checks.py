@@ -82,7 +82,7 @@ def _with_dependencies(unit: str, graph: UnitGraph) -> set[str]:
     return needed
 
 
-def not_reached_error(environment: str, commit: str, *, is_promoted: bool, pipeline: str | None = None) -> NylError:
+def not_reached_error(environment: str, commit: str, *, is_promoted: bool, pipeline: str | None) -> NylError:
     """Return the error for a `deploy` operation that would overtake the earlier stages or a promotion.
 
     `pipeline` is the key of the environment's team in `github.pipelines`, if it has one.

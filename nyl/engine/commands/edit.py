@@ -98,7 +98,7 @@ def _deployed_warning(workspace: Workspace, environment: Environment) -> Diagnos
 
 
 def update_source_locks(
-    workspace: Workspace, *, check_only: bool, target: str | None = None, names: Collection[str] = ()
+    workspace: Workspace, *, check_only: bool, target: str | None, names: Collection[str]
 ) -> Report:
     """Update the working tree's locks, or with `check_only` report stale ones as NYL-SOURCE-LOCKS-STALE.
 

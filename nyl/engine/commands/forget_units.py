@@ -84,9 +84,7 @@ def has_incarnation(document: DesiredUnit) -> bool:
     return document.unit.uid is not None
 
 
-def _forget_obstacle(
-    document: DesiredUnit, *, is_preview: bool = False, had_no_effect: bool = False
-) -> tuple[str, str] | None:
+def _forget_obstacle(document: DesiredUnit, *, is_preview: bool, had_no_effect: bool) -> tuple[str, str] | None:
     """Return the problem and its fix if a unit cannot be forgotten."""
     environment = document.unit.environment
     unit = document.unit.name

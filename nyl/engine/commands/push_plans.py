@@ -56,7 +56,7 @@ class _Base(Struct, frozen=True):
     is_pushed: bool
 
 
-def plan_push(open_workspace: _OpenWorkspace, checked: CheckedProject, destination: str = "") -> Iterator[PushPlan]:
+def plan_push(open_workspace: _OpenWorkspace, checked: CheckedProject, destination: str) -> Iterator[PushPlan]:
     """Plan the environments that the setting `hooks.plan` lists, at the pushed commit of `checked`.
 
     `destination` is the name or URL of the remote that receives the push. An error is yielded as a plan that has only

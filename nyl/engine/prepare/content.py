@@ -144,7 +144,7 @@ class CommitContent(Struct, frozen=True):
                 selected -= excluded
         return selected
 
-    def match_through_symlinks(self, glob: str, tree: SourceTree, submodules: bool = False) -> tuple[MatchedFile, ...]:
+    def match_through_symlinks(self, glob: str, tree: SourceTree, submodules: bool) -> tuple[MatchedFile, ...]:
         """Like `match`, but for drivers that allow symlinks before the glob's first wildcard.
 
         The result has those symlinks, followed by the matches in their target.

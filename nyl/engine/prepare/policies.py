@@ -73,9 +73,7 @@ class PolicySet:
     The base is the tip of a pull request's `base_branch`, or else `default_tip`, a tip of the default branch.
     """
 
-    def __init__(
-        self, workspace: Workspace, commit: str, base_branch: str | None, default_tip: str | None = None
-    ) -> None:
+    def __init__(self, workspace: Workspace, commit: str, base_branch: str | None, default_tip: str | None) -> None:
         self._own = _policies_at(workspace, commit, "the pull request" if base_branch else "the checkout")
         if base_branch:
             base_commit = _base_commit(workspace, base_branch, is_required=bool(self._own))

@@ -44,7 +44,7 @@ def prepared_sops_warnings(
 
 
 def sops_warnings(
-    workspace: Workspace, environment: Environment, requests: Iterable[SecretRequest], commit: str | None = None
+    workspace: Workspace, environment: Environment, requests: Iterable[SecretRequest], commit: str | None
 ) -> list[Diagnostic]:
     """Check an environment's SOPS file in the working tree, or at `commit`."""
     config = (workspace.config_at(commit) if commit else workspace.config).secrets

@@ -266,9 +266,7 @@ def _producer_environments(environment: Environment, units: Mapping[str, Checked
     return environment_dependencies(units.values()) - {environment.name}
 
 
-def kubernetes_errors(
-    project: Project, repository: Repository, tree: WholeTree | None = None
-) -> tuple[Diagnostic, ...]:
+def kubernetes_errors(project: Project, repository: Repository, tree: WholeTree) -> tuple[Diagnostic, ...]:
     """Return the errors in a project's Kubernetes resources that can be found statically."""
     if project.kubernetes.is_empty:  # Other projects skip the slow import below.
         return ()

@@ -37,7 +37,7 @@ Prepare = Callable[[str], PreparedEnvironment]
 
 
 def with_promotions(
-    states: States, sections: Sequence[EnvironmentReport], revision: str | None, prepare: Prepare | None = None
+    states: States, sections: Sequence[EnvironmentReport], revision: str | None, prepare: Prepare
 ) -> tuple[EnvironmentReport, ...]:
     """Add the status of the paths that lead to each environment. This never changes the exit code."""
     paths = {section.environment: states.workspace.worktree.paths_to(section.environment) for section in sections}

@@ -31,7 +31,7 @@ _MIN_EQUAL_FIELDS = 2
 
 
 def find_look_alikes(
-    units: Mapping[str, CheckedUnit], state: StateSnapshot, history: NamesInHistory | None = None
+    units: Mapping[str, CheckedUnit], state: StateSnapshot, history: NamesInHistory | None
 ) -> dict[str, LookAlike]:
     """Return the best match of each leaving unit that has one. `state` must already have the renames applied."""
     leaving = []

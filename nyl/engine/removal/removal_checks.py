@@ -36,7 +36,7 @@ from nyl.state.model.documents import DesiredUnit, LifecycleState
 
 
 def check_removals(
-    prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, branches: Forks | None = None
+    prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, branches: Forks | None
 ) -> tuple[Diagnostic, ...]:
     """Update the leaving units in `ledger.desired`, and return the warnings about the spared ones.
 

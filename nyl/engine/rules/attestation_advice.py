@@ -59,7 +59,7 @@ def _failed_attestation_fix(environment: str, unit: str | None, report: Attestat
     return Sentence("deploy a corrected version; to repeat the test without a change, run ", retest)
 
 
-def outdated_attestations(environment: str, unit: UnitReport, *, in_preview: bool = False) -> Iterator[Diagnostic]:
+def outdated_attestations(environment: str, unit: UnitReport, *, in_preview: bool) -> Iterator[Diagnostic]:
     """Yield a warning for each of a unit's passes that stopped counting because a dependency ran after it."""
     for report in unit.attestations:
         if report.status is AttestationStatus.PENDING and report.outdated_by:
@@ -86,9 +86,7 @@ def retest_step(environment: str, unit: str | None, report: AttestationReport) -
     return driver_retest_commands(environment, unit, verifiable=report.verifiable, needs_approval=report.needs_approval)
 
 
-def driver_retest_commands(
-    environment: str, unit: str, *, verifiable: bool = True, needs_approval: bool = False
-) -> str:
+def driver_retest_commands(environment: str, unit: str, *, verifiable: bool, needs_approval: bool = False) -> str:
     """Name the commands that make a unit's driver report its attestations again."""
     reapply = command("reconcile", environment, unit=unit, reapply=True, reason="TEXT")
     if needs_approval:

@@ -75,7 +75,7 @@ def document_reports(
 
 
 def attestation_reports(
-    names: Iterable[str], results: Mapping[str, Attestation], external: Collection[str] = ()
+    names: Iterable[str], results: Mapping[str, Attestation], external: Collection[str]
 ) -> tuple[AttestationReport, ...]:
     """Return each name's result, or pending if it has none. The caller must have removed any outdated passes."""
     return tuple(_report(name, results.get(name), external=name in external) for name in names)

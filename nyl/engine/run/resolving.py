@@ -50,9 +50,9 @@ def resolve_environment(
     *,
     rules: RunRules,
     slots: SlotPool | None,
-    preceding: Mapping[str, UpstreamOutcome] | None = None,
-    own: OwnInputs | None = None,
-    rotations: "Rotations | None" = None,
+    preceding: Mapping[str, UpstreamOutcome] | None,
+    own: OwnInputs | None,
+    rotations: "Rotations | None",
 ) -> Resolver:
     """Decide on every declared unit, and configure `lifecycle` in place for the leaving units.
 

@@ -79,7 +79,7 @@ def list_targets(workspace: Workspace) -> list[ListedTarget]:
     return found
 
 
-def list_inputs(workspace: Workspace, target: str | None, *, offline: bool = False) -> list[ListedInput]:
+def list_inputs(workspace: Workspace, target: str | None, *, offline: bool) -> list[ListedInput]:
     """List the inputs of a target's Releases, sorted by Release and then in declaration order.
 
     Raises NYL-TARGET-UNKNOWN, or the same group and input errors as rendering.

@@ -54,9 +54,9 @@ def difference_report(
     tree: RenderedTree,
     differences: Sequence[FileDifference],
     fields: Mapping[str, Any],
-    warnings: Iterable[Diagnostic] = (),
+    warnings: Iterable[Diagnostic],
     *,
-    exit_hint: Exit = Exit.OK,
+    exit_hint: Exit,
 ) -> Report:
     """Return the report of a comparison."""
     details = {

@@ -47,7 +47,7 @@ class Watch:
     write to the link changes the file without an event in `app/`. Only a watch on the file itself reports the new link.
     """
 
-    def __init__(self, handle: int, is_complete: bool = False) -> None:
+    def __init__(self, handle: int, is_complete: bool) -> None:
         self._handle = handle
         self._is_complete = is_complete
         self._compressed_paths = zlib.compress(b"")

@@ -11,14 +11,12 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.trees import TreeEntry
 from nyl.kubernetes.expansion.chart_archives import CHART_FILE, ChartContent, unpack_chart
 from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReference
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.tree_reader import TreeReader
 from nyl.kubernetes.sources.downloads import GitFiles
 from nyl.project.files.paths import local_path
-from nyl.project.files.trees import WholeTree
 
 ARCHIVES = (".tgz", ".tar.gz")
 _COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
@@ -110,16 +108,7 @@ def _chart_directory(reader: TreeReader, folder: str) -> ChartContent | None:
     entries = reader.listing(folder)
     if f"{folder}/{CHART_FILE}".lstrip("/") not in entries:
         return None
-    content, _digests = chart_below(reader.tree, folder, entries, reader)
-    return content
-
-
-def chart_below(
-    files: WholeTree, folder: str, entries: Mapping[str, TreeEntry], reader: TreeReader | None = None
-) -> tuple[ChartContent, dict[str, str]]:
-    """Read the chart in `folder`, whose listing is `entries`. Also return each file's SHA-256 by repository path."""
-    reader = reader or TreeReader(files)
-    return ChartContent(reader.directory(folder, entries, f"the chart in {folder or 'the root'}")), reader.sources
+    return ChartContent(reader.directory(folder, entries, f"the chart in {folder or 'the root'}"))
 
 
 def _not_found(reference: ChartReference, project: ExpansionProject, candidates: list[str]) -> NylError:

@@ -32,9 +32,7 @@ def helm_manifests(
         raise _output_error(error, text, requester, title) from None
 
 
-def remote_manifests(
-    data: bytes, requester: Manifest, title: str, warnings: list[Diagnostic] | None = None
-) -> list[Manifest]:
+def remote_manifests(data: bytes, requester: Manifest, title: str, warnings: list[Diagnostic]) -> list[Manifest]:
     """Parse a RemoteManifest's file. Raises NYL-YAML-INVALID with the line in that file."""
     location = requester.location
     try:

@@ -62,8 +62,8 @@ def tree_update(
     found: Index | None,
     present: ExistingFiles,
     place: str,
-    owner: IndexOwner | None = None,
-    read: ReadFiles = lambda paths: {},
+    owner: IndexOwner | None,
+    read: ReadFiles,
 ) -> TreeUpdate:
     """Plan the update that writes the rendered `tree`. Raises NYL-TREE-FOREIGN if another target owns the destination.
 

@@ -65,16 +65,14 @@ def check_includes(
                 problems.add(NylError(Code.INCLUDE_INVALID, message, fix, location=location))
 
 
-def check_objects(
-    files: Iterable[tuple[str, FileFacts]], problems: Problems, namespaces: Mapping[str, str] | None = None
-) -> None:
+def check_objects(files: Iterable[tuple[str, FileFacts]], problems: Problems, namespaces: Mapping[str, str]) -> None:
     """Add NYL-OBJECT-TAKEN for each duplicate object. `namespaces` has the default namespaces of files, by path."""
     first: dict[ObjectIdentity, FileFacts] = {}
     for path, facts in files:
         identity = facts.identity
         if identity is None or identity.is_generated:  # With `generateName`, each object gets a unique name.
             continue
-        if namespaces and path in namespaces and not identity.namespace:
+        if path in namespaces and not identity.namespace:
             identity = replace(identity, namespace=namespaces[path])
         known = first.setdefault(identity, facts)
         if known is not facts:

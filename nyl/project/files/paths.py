@@ -116,7 +116,7 @@ def _directory_prefix(project_folder: str, path: str) -> str:
     return posixpath.normpath(posixpath.join(project_folder, path)) + "/"
 
 
-def generated_folder(tree: TreeEntries, folder: str, path: str, vendor_folder: str | None = None) -> str | None:
+def generated_folder(tree: TreeEntries, folder: str, path: str, vendor_folder: str | None) -> str | None:
     """Return the rendered output or vendor directory that contains a path, if any.
 
     A tree that is rendered into the project directory or above it contains the project's own files too, so only its

@@ -133,7 +133,7 @@ def module_reader(kind: str, spec: _Spec, folder: str, read: ReadFile, selected:
     return read_module
 
 
-def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile, preferred: Iterable[str] = ()) -> str:
+def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile, preferred: Iterable[str]) -> str:
     """Return the exact release for these Terragrunt units. The step downloads one file, so it cannot take a range."""
     tested = TESTED_VERSIONS["Terragrunt"]
     candidates = [*preferred, *_selected_for_all("Terragrunt", specs, folder, read)]

@@ -53,7 +53,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
 
     intercepted_binops = frozenset({"+", "*", "**", "%"})
 
-    def __init__(self, text_limit: int = MAX_SIZE, step_limit: int = MAX_STEPS, **options: Any) -> None:
+    def __init__(self, text_limit: int, step_limit: int, **options: Any) -> None:
         """Limit each rendering to `text_limit` characters and `step_limit` steps."""
         super().__init__(finalize=self.check_printable, **options)
         self.concat = self._concatenate  # type: ignore[method-assign]

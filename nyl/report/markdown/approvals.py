@@ -52,7 +52,7 @@ def approval_block(outcome: Outcome, *, qualified: bool) -> Block | None:
     return Block.of_text(Rank.APPROVALS, text, if_omitted=(len(approvals), Part.DIGESTS))
 
 
-def approval_hint(outcomes: Sequence[Outcome], workflow: str, *, is_pull_request: bool = False) -> Block | None:
+def approval_hint(outcomes: Sequence[Outcome], workflow: str, *, is_pull_request: bool) -> Block | None:
     """Explain how to approve the waiting units in GitHub Actions, if there are any.
 
     `workflow` is the URL of the workflow that approves them. If it is '', name the Action's inputs instead.

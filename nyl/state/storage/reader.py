@@ -129,10 +129,10 @@ class DocumentReader:
     """
 
     def __init__(
-        self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths, secrets: set[str] | None = None
+        self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths, secrets: set[str]
     ) -> None:
         self._objects = objects
-        self._secret_collector = _SecretCollector(set() if secrets is None else secrets)
+        self._secret_collector = _SecretCollector(secrets)
         self._parsed_yaml_cache = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])  # name and version
         self._environment = environment
         self._paths = paths

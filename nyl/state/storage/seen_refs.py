@@ -48,7 +48,7 @@ class SeenRefs:
         remote: RefStore,
         objects: ObjectReader,
         refs: StateRefs,
-        has_state: Callable[[str], bool] = lambda commit: True,
+        has_state: Callable[[str], bool],
     ) -> None:
         self._has_state = has_state
         self._repository = repository

@@ -71,7 +71,7 @@ class StepFiles(Struct, frozen=True):
         return variables | {name: str(path) for name, path in optional.items() if path is not None}
 
 
-def prepare_step(temporary: Path, values: Mapping[str, Any], receipt: ReceiptFacts | None = None) -> StepFiles:
+def prepare_step(temporary: Path, values: Mapping[str, Any], receipt: ReceiptFacts | None) -> StepFiles:
     """Write the step's inputs and receipt files, and delete any previous outputs file."""
     receipt_file = None if receipt is None else temporary / "receipt.json"
     files = StepFiles(temporary / "inputs.json", temporary / "outputs.json", receipt_file)

@@ -63,14 +63,14 @@ def named_credentials(logins: Mapping[str, Login], context: ExecutionContext) ->
     return credentials
 
 
-def login_file(folder: Path, credentials: Mapping[str, Credentials], user_config: Path | None = None) -> Path:
+def login_file(folder: Path, credentials: Mapping[str, Credentials], user_config: Path) -> Path:
     """Write a private auth file with these credentials, and with the other settings of the file `user_config`."""
     auths = {}
     for host, login in credentials.items():
         # The two most common spellings, such as `registry.example.com` and `https://registry.example.com`.
         for key in login_keys(host)[:2]:
             auths[key] = {"auth": login.encoded}
-    settings = _read_auth_file(user_config) if user_config else {}
+    settings = _read_auth_file(user_config)
     kept = {name: value for name, value in settings.items() if name not in _CREDENTIAL_SETTINGS}
     path = folder / "config.json"
     write_private_json(path, {**kept, "auths": auths})

@@ -77,7 +77,7 @@ class Transport:
         repository: ImageRepository,
         credentials: Credentials | None,
         variables: Mapping[str, str],
-        options: ConnectionOptions | None = None,
+        options: ConnectionOptions | None,
     ) -> None:
         self._options = options or ConnectionOptions()
         self._host = urlsplit(repository.api).netloc

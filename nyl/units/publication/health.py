@@ -153,7 +153,7 @@ def _judge_all(
     return [finding for application in published for finding in _judge(application, seen, fix_if_absent)]
 
 
-def _judge(published: TreeApplication, seen: ClusterSnapshot, fix_if_absent: str = "") -> list[UnhealthyApplication]:
+def _judge(published: TreeApplication, seen: ClusterSnapshot, fix_if_absent: str) -> list[UnhealthyApplication]:
     """Check an Application's existence, status, deletions, last sync and health. Stop at the first check that fails."""
     name = str(published)
     if not _is_applied(published, seen.live):

@@ -28,9 +28,7 @@ _MAX_LISTED = 100
 _MINOR_CHANGES = {DiffKind.VERSION_LABELS: "the chart's version labels", DiffKind.FORMATTING: "comments or formatting"}
 
 
-def planned_change(
-    environment: str, tree: RenderedTree, update: TreeUpdate, diffs: Sequence[ManifestDiff] = ()
-) -> Planned:
+def planned_change(environment: str, tree: RenderedTree, update: TreeUpdate, diffs: Sequence[ManifestDiff]) -> Planned:
     """Return a plan with a summary and the `diffs`. Its change digest covers the files, but not the index's owner."""
     changes = update.changes
     facts = {

@@ -74,7 +74,7 @@ def current_tree(
     order: TeardownOrder,
     *,
     started: bool,
-    source: SourceProject | None = None,
+    source: SourceProject,
 ) -> CurrentTree | Failed | Removed:
     """Return the tree that a teardown must remove. If the unit owns none, return the teardown's outcome instead.
 
@@ -108,7 +108,7 @@ def current_tree(
     if not has_unit_published:
         return Removed()
     if index.owner is None and is_same_target:
-        is_from_other_project = source is not None and refused_project(target, published, this_unit, source)
+        is_from_other_project = refused_project(target, published, this_unit, source)
         if is_from_other_project:
             return _cannot_remove(f"another project has since published the tree in {_place_of(published)}", order)
         return CurrentTree(target, published, index, receipt)

@@ -8,7 +8,6 @@ files and records the unit that owns them. `retry_branch_races` runs each attemp
 3. `former_place` and `former_url` compare it with the previous artifact, for a warning that the tree has moved.
 """
 
-import time
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
@@ -54,9 +53,7 @@ def format_error_reason(
     return "; ".join(f"{item.message.rstrip('.')} ({item.code.value}): {fix_of(item)}" for item in error.diagnostics)
 
 
-def retry_branch_races(
-    step: Callable[[], _Outcome], sleep: Callable[[float], None] = time.sleep
-) -> _Outcome | Failed | Uncertain:
+def retry_branch_races(step: Callable[[], _Outcome], sleep: Callable[[float], None]) -> _Outcome | Failed | Uncertain:
     """Run `step`, which reads the branch and pushes to it. Repeat it if another writer pushes first.
 
     Return Uncertain if it is unknown whether a push succeeded. Other errors left the branch unchanged, and are raised.

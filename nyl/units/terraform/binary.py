@@ -92,7 +92,7 @@ def select_binary(
     return unit, find_binary(program, unit, context, folder)
 
 
-def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None = None) -> Binary:
+def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path) -> Binary:
     """Select `spec.version`, or else the version that a shell would run in the module directory. Raises TerraformError.
 
     If the first executable on PATH is a script, it may alter output and exit codes. A compiled executable later on

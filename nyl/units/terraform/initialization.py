@@ -80,16 +80,14 @@ class Preparation(Struct, frozen=True):
 
 
 @contextmanager
-def open_workdir(
-    program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None
-) -> Iterator[Workdir]:
+def open_workdir(program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation) -> Iterator[Workdir]:
     """Initialize a module. On exit, delete the generated files, because they include backend credentials."""
     folder = context.located(unit.spec["source"]["path"], SOURCE)
     absent_before = [name for name in (LOCK_FILE, _BACKEND_FILE, _SCRATCH_FILE) if not os.path.lexists(folder / name)]
     cleanup = ExitStack()
     try:
         with file_errors():
-            workdir = _initialize(program, unit, context, how or Preparation(), cleanup)
+            workdir = _initialize(program, unit, context, how, cleanup)
         yield workdir
     finally:
         with suppress(OSError):

@@ -71,7 +71,7 @@ class RootScan(Struct, frozen=True):
 class RecordingVariables:
     """Records which variables a scan reads."""
 
-    def __init__(self, variables: RootVariables, has_private_file: bool = False) -> None:
+    def __init__(self, variables: RootVariables, has_private_file: bool) -> None:
         self.has_private_file = has_private_file
         self.queries: set[_Query] = set()
         self._variables = variables
