@@ -69,9 +69,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         plan_stages=reader.value("plan-stages", _parse_stages, None, "the `stages` output of a validate step"),
         run_stages=reader.value("run-stages", _parse_stages, (), "the `stages` output of a validate step"),
         operation_name=reader.text("operation-name"),  # `action.yml` passes the input `operation` under this name
-        # Workflows up to 0.5.0 also paste `unit` into `args`, where a line break starts another argument.
-        # Keep its whitespace, so that the check of the operation's inputs sees the same text.
-        unit=reader.verbatim("unit"),
+        unit=reader.text("unit"),
         id=reader.text("id"),
         from_environment=reader.text("from-environment"),
         on_pause=reader.value("on-pause", OnPause, OnPause.WARN, _choices(OnPause)),
@@ -89,11 +87,8 @@ class _Reader(Struct, frozen=True):
     environ: Mapping[str, str]
     problems: Problems
 
-    def verbatim(self, name: str) -> str:
-        return self.environ.get(PREFIX + name.upper().replace("-", "_"), "")
-
     def text(self, name: str) -> str:
-        return self.verbatim(name).strip()
+        return self.environ.get(PREFIX + name.upper().replace("-", "_"), "").strip()
 
     def words(self, name: str) -> tuple[str, ...]:
         """Split an input at whitespace and commas."""

@@ -63,7 +63,6 @@ def markdown_context(environ: Mapping[str, str]) -> MarkdownContext:
         is_preview_job=is_preview,
         chosen_revisions=_chosen_revisions(environ),
         repository_url=f"{run.server_url}/{run.repository}",
-        ignores_pauses=workflows.ignores_pauses,
         pipelines=_pipelines(environ, reconcile_inputs=workflows.inputs.get("nyl-reconcile", ())),
         rollback_range=environ.get(ROLLBACK_RANGE, ""),
     )
@@ -79,18 +78,15 @@ class GeneratedWorkflows(Struct, frozen=True):
     """The operations that a user can select when starting `nyl-operate`."""
     release_branches: Mapping[str, frozenset[str]]
     """The branches that each workflow runs from, in addition to the default branch."""
-    ignores_pauses: bool = False
-    """Whether the workflows predate the Action's input `on-pause`, and so deploy every merge, even after a rollback."""
 
 
 def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> GeneratedWorkflows:
-    """Read the generated workflows in the checkout, which an older nyl may have written. Missing files are skipped."""
+    """Read the generated workflows in the checkout, which the user may have edited. Missing files are skipped."""
     directory = Path(environ.get("GITHUB_WORKSPACE") or ".", ".github", "workflows")
     pages: dict[str, str] = {}
     inputs: dict[str, frozenset[str]] = {}
     branches: dict[str, frozenset[str]] = {}
     operations = frozenset[str]()
-    ignores_pauses = False
     for name in _WORKFLOW_NAMES:
         with suppress(OSError):
             text = (directory / f"{name}.yml").read_text(encoding="utf-8", errors="replace")
@@ -98,11 +94,9 @@ def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> 
             inputs[name] = frozenset(_INPUT.findall(text))
             listed = frozenset(branch.replace("''", "'") for branch in _RELEASE_BRANCH.findall(text))
             branches[name] = listed - {context.default_branch}
-            if name == "nyl-operate":
-                ignores_pauses = "on-pause:" not in text
-                if options := _OPTIONS.search(text):
-                    operations = frozenset(re.findall(r"\w[\w-]*", options[1]))
-    return GeneratedWorkflows(pages, inputs, operations, branches, ignores_pauses)
+            if name == "nyl-operate" and (options := _OPTIONS.search(text)):
+                operations = frozenset(re.findall(r"\w[\w-]*", options[1]))
+    return GeneratedWorkflows(pages, inputs, operations, branches)
 
 
 def approve_workflow_url(environ: Mapping[str, str]) -> str:

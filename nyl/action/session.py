@@ -1,8 +1,8 @@
-"""Connect a step to GitHub's API, and keep its credentials from previews."""
+"""Connect a step to GitHub's API, and keep its credentials from previews and unsupported workflows."""
 
 from collections.abc import Sequence
 
-from nyl.action.github_run import open_workspace
+from nyl.action.github_run import open_workspace, require_supported_workflow
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.streams import write_out
@@ -10,6 +10,15 @@ from nyl.core.system import Surroundings
 from nyl.core.text import is_name
 from nyl.github.client import Access, GitHub, required_token
 from nyl.github.context import ActionsContext
+
+
+def check_workflow(process: Surroundings) -> None:
+    """Raise NYL-WORKFLOW-UNSUPPORTED if the step's generated workflow is too old to run safely."""
+    try:
+        workspace = open_workspace(process)
+    except NylError:
+        return  # the command reports the missing project
+    require_supported_workflow(workspace)
 
 
 def check_no_preview(environments: Sequence[str], process: Surroundings) -> None:

@@ -24,8 +24,6 @@ from nyl.cli.shared.options import (
 
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
-    from nyl.engine.model.results import Report
-    from nyl.engine.prepare.workspace import Workspace
     from nyl.git.config import Identity
 
 
@@ -98,15 +96,8 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
     from nyl.cli.shared.output import Form
     from nyl.engine.commands.force_unlock import OPERATION, force_unlock
 
-    def unlock(workspace: "Workspace") -> "Report":
-        # Reject a preview in a deployment job: the tool would load its unreviewed code with the job's secrets. nyl's
-        # GitHub Action has this check too, but the `nyl-operate` workflows of nyl 0.4.0 and earlier call this command
-        # directly. They set NYL_ACTION_OPERATION.
-        if "NYL_ACTION_OPERATION" in workspace.environ:
-            from nyl.action.session import check_no_preview
-            from nyl.core.system import surroundings
-
-            check_no_preview((environment,), surroundings())
-        return force_unlock(workspace, environment, unit, lock_id)
-
-    return run_leased(unlock, View(Form(output), environment=environment), OPERATION)
+    return run_leased(
+        lambda workspace: force_unlock(workspace, environment, unit, lock_id),
+        View(Form(output), environment=environment),
+        OPERATION,
+    )

@@ -58,7 +58,7 @@ def cluster_command(name: str, context: str | None, output: str) -> "Exit":
 
 @click.command("github", epilog=examples("nyl update github", "nyl update github --check"))
 @click.option("--check", "check_only", is_flag=True, help="Exit 2 if a file is outdated, without changing it.")
-@click.option("--force", is_flag=True, help="Also replace files that were edited or that an earlier release wrote.")
+@click.option("--force", is_flag=True, help="Also replace files that were edited or that lack nyl's header.")
 @single_option(
     "--action",
     metavar="OWNER/REPO@REF",
@@ -68,7 +68,7 @@ def cluster_command(name: str, context: str | None, output: str) -> "Exit":
 def github_command(check_only: bool, force: bool, action: str | None, output: str) -> "Exit":
     """Regenerate the GitHub Actions workflows from the project and the [github] section of nyl.toml.
 
-    If a file was edited or comes from an earlier release, prints the difference and changes nothing without --force.
+    If a file was edited or lacks nyl's header, prints the difference and changes nothing without --force.
     The setup action is yours, and is written only if it is missing. A project that uses the action without
     nyl-reconcile.yml gains no workflows; `nyl init --github` adds them.
     """

@@ -1,25 +1,19 @@
 """`nyl update github`."""
 
 import re
-import shutil
 import subprocess
-import tomllib
 from collections.abc import Iterable
-from functools import partial
 from pathlib import Path
 
 import pytest
 import yaml
 
 from nyl.action.setup.project_usage import project_usage
-from nyl.action.setup.workflows import update_text
 from nyl.core.clock import SystemClock
-from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.scaffold import workflow_updates
 from nyl.project.scaffold.generated_files import is_unedited, with_header, without_header
 from nyl.project.scaffold.workflow_updates import plan_update
-from tests.compatibility.snapshot import FIXTURE
 from tests.support.tools import tool
 from tests.support.worlds.world import World
 
@@ -67,17 +61,13 @@ def pins_of(files: Iterable[Path], action: str) -> set[str]:
     return {pin for file in files for pin in re.findall(rf"{action}@(.*)", file.read_text())}
 
 
-@pytest.mark.parametrize("release", [None, "0.2.0"])
-def test_dependabots_pins_are_kept_and_reach_new_workflows(world: World, release: str | None) -> None:
+def test_dependabots_pins_are_kept_and_reach_new_workflows(world: World) -> None:
     world.environment().unit("a").nyl("init", "--github")
     workflows, pin = world.root / ".github/workflows", f"{'7' * 40} # v7.0.1"
-    if release:
-        shutil.copytree(FIXTURE / release / "workflows", workflows, dirs_exist_ok=True)
-        (workflows / "nyl-verify.yml").unlink()
     local_action = [world.root / ".github/actions/nyl/action.yml"]
     repin(workflows.iterdir(), "actions/checkout", pin)
     repin(local_action, "actions/setup-python", pin)
-    world.nyl("update", "github", "--check", exits=2 if release else 0)
+    world.nyl("update", "github", "--check")
 
     world.unit("a", verify=["true"]).write("nyl.toml", SETTINGS).environment("production").nyl("update", "github")
     assert (workflows / "nyl-verify.yml").exists()
@@ -97,7 +87,7 @@ def test_a_pin_that_nyl_wrote_moves_unless_someone_else_moved_it(world: World, m
     def update(installed: str | None) -> set[bool]:
         monkeypatch.setattr(workflow_updates, "installed_action", lambda: installed)
         workspace = Workspace.open(world.root, world.environ, SystemClock(), lambda event: None)
-        planned = plan_update(workspace.repository, workspace.worktree, None, partial(project_usage, workspace))
+        planned = plan_update(workspace.repository, workspace.worktree, None, project_usage(workspace))
         return {change.needs_review for change in planned.changes}
 
     assert update("acme/nyl@v2") == {False}
@@ -145,26 +135,3 @@ def test_a_misspelt_name_in_the_stages_is_reported(world: World) -> None:
     world.environment().environment("production").write("nyl.toml", stages)
     (error,) = world.report("update", "github", exits=1).diagnostics
     assert (error["message"].startswith("`prodution`"), error["fix"].endswith("mean production?")) == (True, True)
-
-
-@pytest.mark.parametrize(
-    "release", ["0.1.0+4db1baa", "0.1.0+fc6d777"]
-)  # later releases keep their settings in nyl.toml
-def test_an_earlier_releases_secrets_are_carried_over_and_other_edits_are_listed(world: World, release: str) -> None:
-    workflows = shutil.copytree(FIXTURE / release / "workflows", world.environment().root / ".github/workflows")
-    plan = workflows / "nyl-plan.yml"
-    text = plan.read_text().replace("\nenv:\n", "\nenv:\n  KEY: ${{ secrets.API_KEY }}\n")
-    plan.write_text(text + "      - {name: Notify, run: ./notify}\n")
-    refused = world.report("update", "github", exits=1)
-    assert refused.json["details"]["notCarriedOver"] == ["nyl-plan.yml: the step `Notify`"]
-    world.nyl("update", "github", "--force")
-    assert tomllib.loads((world.root / "nyl.toml").read_text())["github"] == {"secrets": ["KEY=API_KEY"]}
-    world.nyl("update", "github", "--check")
-
-
-def test_the_text_lists_the_edits_that_an_update_would_lose() -> None:
-    changes = [{"path": "nyl-plan.yml", "change": "update"}]
-    details = {"changes": changes, "deploys": True, "applied": False, "notCarriedOver": ["the step `Notify`"]}
-    assert update_text(Report(ReportKind.OPERATION, details=details)) == (
-        "Not carried over to nyl.toml:\n  the step `Notify`\n\nwould update nyl-plan.yml\n"
-    )

@@ -11,7 +11,7 @@ from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import teams
 from tests.support.worlds.world import World
 
-pytestmark = pytest.mark.parametrize("release", since("0.9.0"))
+pytestmark = pytest.mark.parametrize("release", since("0.13.0"))
 
 
 @pytest.fixture

@@ -2,9 +2,10 @@
 
 from pathlib import Path
 
+import pytest
 import yaml
 
-from tests.compatibility.snapshot import FIXTURE
+from tests.compatibility.snapshot import FIXTURE, since
 from tests.support.actions.notifications import recipe
 from tests.support.actions.runner import ACTION, load
 
@@ -19,6 +20,6 @@ def test_the_notification_recipe_matches_the_current_workflows() -> None:
     assert unmatched_names(ACTION / "workflows") == set()
 
 
+@pytest.mark.parametrize("release", since("0.13.0"))
 def test_the_notification_recipe_matches_the_releases_workflows(release: str) -> None:
-    added_later = {"nyl promote"} if release == "0.1.0+4db1baa" else set()
-    assert unmatched_names(FIXTURE / release / "workflows") == added_later
+    assert unmatched_names(FIXTURE / release / "workflows") == set()

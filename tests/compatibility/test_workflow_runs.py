@@ -14,7 +14,8 @@ from tests.support.servers.github_bodies import Pull
 from tests.support.worlds.previews import service, services, template
 from tests.support.worlds.world import World
 
-pytestmark = [pytest.mark.slow, pytest.mark.parametrize("release", since("0.3.0"))]
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("release", ["0.7.0", *since("0.13.0")])]
+"""0.7.0 generated the oldest workflows that have every guard."""
 
 STAGES = ("dev", "staging", "production")
 

@@ -41,12 +41,11 @@ def test_a_promotions_path_is_an_argument_in_a_terminal_and_an_input_in_a_workfl
     )
 
 
-def test_only_a_promotion_workflow_that_plans_is_named_as_the_place_to_review() -> None:
+def test_the_promotion_workflow_is_named_as_the_place_to_review() -> None:
     review = replace(command("plan", "prod"), is_for_review=True)
-    assert hint(review, "nyl-promote", "path revision skip-plan") == (
+    assert hint(review, "nyl-promote", "path revision") == (
         "the summary of the `nyl-promote` workflow with `path: release`, `revision: abc`"
     )
-    assert hint(review, "nyl-promote", "path revision") == "`nyl plan -e prod`"
 
 
 def test_a_command_remains_if_its_workflow_lacks_an_input() -> None:
@@ -112,7 +111,7 @@ def test_a_workflow_is_started_from_the_release_branch() -> None:
 
 def test_a_rollback_mentions_plan_only_if_its_workflow_has_it() -> None:
     assert "select `plan-only`" in hint(REVIEW_SCRIPTS, "nyl-promote", "path plan-only")
-    assert hint(REVIEW_SCRIPTS, "nyl-promote", "path").startswith("cancel the run")
+    assert hint(REVIEW_SCRIPTS, "custom", "path").startswith("cancel the run")
 
 
 def test_a_pause_is_ended_in_a_terminal_if_no_workflow_approves() -> None:

@@ -31,12 +31,13 @@ from nyl.project.units import TERRAFORM_KINDS
 from nyl.units.driver import Capability
 
 
-def project_usage(workspace: Workspace, settings: GitHubSettings) -> Usage:
-    """Return the features that the workflows need for the working tree's project, given its new [github] `settings`.
+def project_usage(workspace: Workspace) -> Usage:
+    """Return the features that the workflows need for the working tree's project.
 
     Raises the project's errors first, because the needs of an invalid unit would be missed.
     """
     project = workspace.worktree
+    settings = project.config.github
     environments = project.environments
     check = ProjectCheck.of_worktree(workspace)
     problems = [problem for environment in environments.values() for problem in check.add_environment(environment)]
@@ -69,8 +70,7 @@ def _unknown_environment_problems(project: Project, settings: GitHubSettings) ->
         message = f"[github.environments.{name}] names no environment of the project."
         fix = f"remove the section, or rename it: {suggest(name, environments, 'environment')}"
         yield Diagnostic(Code.CONFIG_INVALID, message, fix, location=Location(project.config.file))
-    # Not `settings.stages`, which may come from an older nyl's workflows, and is then not in nyl.toml yet.
-    for name in unknown_stage_names(project.config.github.stages, environments):
+    for name in unknown_stage_names(settings.stages, environments):
         message = f"`{name}` in `github.stages` names no environment of the project."
         fix = f"remove the name, or correct it: {suggest(name, environments, 'environment')}"
         yield Diagnostic(Code.CONFIG_INVALID, message, fix, location=Location(project.config.file))

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from msgspec import Struct, field
 
-from nyl.action.github_run import approver_lookup, on_trusted_checkout, reporting_approvers
+from nyl.action.github_run import approver_lookup, on_trusted_checkout, reporting_approvers, require_supported_workflow
 from nyl.cli.lazy import is_verbose
 from nyl.cli.shared.diagnosis import diagnose
 from nyl.cli.shared.local_commands import local_diagnostics, local_report
@@ -181,6 +181,8 @@ def perform(
             # `secret_values` loads them and may fail, so it must happen inside the `try`.
             hide_values(workspace.secret_values())
             read_secrets = collector.secrets = workspace.secret_values
+            # A workflow's script can run nyl even after the Action has stopped, as with `continue-on-error`.
+            require_supported_workflow(workspace)
             report = act(workspace)
             report = _with_commit_details(report, workspace, view)
             public_variables = _public_variables(workspace) if targets else ()

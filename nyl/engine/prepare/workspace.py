@@ -226,12 +226,23 @@ class Workspace:
         from nyl.project.scaffold.workflow_check import github_files
 
         names = secret_names_in(github_files(self.root), reference)
-        # The checkout can be another commit than the one whose workflow runs, and may not have fetched that one.
-        workflow_commit = self.environ.get("GITHUB_WORKFLOW_SHA")
-        with suppress(NylError):
-            if workflow_commit and workflow_commit != self.head and self.objects.resolve(workflow_commit):
-                names |= secret_names_in(github_files(CommitTree(self.objects, workflow_commit, "")), reference)
+        # The checkout can be another commit than the one whose workflow runs.
+        if self.environ.get("GITHUB_WORKFLOW_SHA") != self.head:
+            names |= secret_names_in(self.workflow_commit_files, reference)
         return names
+
+    @cached_property
+    def workflow_commit_files(self) -> Mapping[str, bytes]:
+        """The YAML files under `.github` in the commit whose workflow runs. Empty if the clone lacks that commit."""
+        commit = self.environ.get("GITHUB_WORKFLOW_SHA")
+        if not commit:
+            return {}
+        from nyl.project.scaffold.workflow_check import github_files
+
+        with suppress(NylError):
+            if self.objects.resolve(commit):
+                return github_files(CommitTree(self.objects, commit, "", self.listing(commit)))
+        return {}
 
     @cached_property
     def cache_folder(self) -> Path:

@@ -15,13 +15,12 @@ from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import Pause
 
 # These phrases are public so that the report of a GitHub job can recognize and reword them.
-# In messages, "current" and "up-to-date" workflows both mean those that this version of nyl generates.
-EFFECT_OF_PAUSE = Phrase(
-    "Current generated workflows will not deploy it without an approval or a new promotion. `nyl reconcile` still will."
-)
 APPROVE_JOB = Phrase("approve it as that job's summary explains")
 RERUN_JOBS = Phrase("choose `Re-run all jobs`")
 
+_EFFECT_OF_PAUSE = (
+    "The generated workflows will not deploy it without an approval or a new promotion. `nyl reconcile` still will."
+)
 _APPROVAL_RESUMES = Phrase(
     "", in_workflow="Approving this deployment ends the rollback, so approve it only if it includes a fix or a revert. "
 )
@@ -42,7 +41,7 @@ class UnconfirmedPause(NylError):
 def pause_warning(environment: str, pause: Pause, fix: str, *, undoes_rollback: bool = False) -> Diagnostic:
     """Warn that an environment is paused. If a plan `undoes_rollback`, a workflow also cautions the plan's reviewer."""
     caution = _APPROVAL_RESUMES if undoes_rollback else ""
-    message = Sentence(caution, _describe_rollback(environment, pause), " ", EFFECT_OF_PAUSE)
+    message = Sentence(caution, _describe_rollback(environment, pause), " ", _EFFECT_OF_PAUSE)
     return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment)
 
 
@@ -50,7 +49,7 @@ def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
     """Build the warning of a plan that would start a pause."""
     message = (
         f"This plan rolls {environment.name} back from {pause.removed_commit[:12]}. "
-        "Applying its changes pauses the deployments of up-to-date generated workflows, but not `nyl reconcile`."
+        "Applying its changes pauses the deployments of the generated workflows, but not `nyl reconcile`."
     )
     fix = f"after the rollback, {source_step(environment.source)}"
     return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment.name)

@@ -28,15 +28,6 @@ _PIN = re.compile(rb"^( *(?:- )?uses: )([\w./-]+)@([^\r\n]+)", re.MULTILINE)
 _LOCAL_USES = re.compile(rb"""(?P<key>\buses: +["']?)(?P<root>[.$])(?P<path>/[\w./-]*)""")
 """A local action or workflow. GitHub resolves the `root` `.` in the checkout, and `$` in the run's commit."""
 _DEFAULT_PIN_LINE = re.compile(rb"^# Default pin: (\S+) ([^\r\n]+)", re.MULTILINE)
-_EARLY_DEFAULT_PINS = {
-    b"actions/cache/restore": b"27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5",
-    b"actions/cache/save": b"27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5",
-    b"actions/checkout": b"08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0",
-    b"actions/download-artifact": b"37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0",
-    b"actions/setup-python": b"a309ff8b426b58ec0e2a45f0f869d46889d02405 # v6.2.0",
-    b"actions/upload-artifact": b"b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0",
-}
-"""The default pins of releases up to 0.2.0, which wrote no `# Default pin` lines. Do not update these."""
 
 
 def with_header(content: bytes) -> bytes:
@@ -47,7 +38,7 @@ def with_header(content: bytes) -> bytes:
 
 
 def has_header(content: bytes) -> bool:
-    """Return whether a file was generated with a header, which earlier releases did not write."""
+    """Return whether a file starts with the header."""
     return _HEADER.match(_normalized(content)) is not None
 
 
@@ -108,7 +99,7 @@ def _normalized(content: bytes) -> bytes:
 
 def _default_pins(content: bytes) -> Mapping[bytes, bytes]:
     """Return the pins that nyl wrote when it generated this file."""
-    return dict(_DEFAULT_PIN_LINE.findall(content)) or _EARLY_DEFAULT_PINS
+    return dict(_DEFAULT_PIN_LINE.findall(content))
 
 
 def _checksum(content: bytes) -> str:

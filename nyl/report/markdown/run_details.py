@@ -21,7 +21,7 @@ class MarkdownContext(Struct, frozen=True):
     operations: frozenset[str] = frozenset()
     """The operations that `nyl-operate` offers."""
     workflow_inputs: Mapping[str, frozenset[str]] = {}
-    """The inputs of each generated workflow. A workflow from an earlier nyl release has fewer inputs."""
+    """The inputs of each generated workflow. They depend on the settings, and on any edits."""
     branch: str = ""
     """The run's branch. Unlike `base_branch`, which it equals in a pull request, it is also set for other runs."""
     release_branches: Mapping[str, frozenset[str]] = {}
@@ -31,8 +31,6 @@ class MarkdownContext(Struct, frozen=True):
     chosen_revisions: Mapping[str, str] = {}
     """In the operations `deploy` and `rollback` of `nyl-operate`, the revision to deploy, by environment."""
     repository_url: str = ""
-    ignores_pauses: bool = False
-    """Whether the workflows are from an earlier nyl release that deploys every merge, even after a rollback."""
     pipelines: Mapping[str, str] = {}
     """Each environment's group in `github.pipelines`, as in `{"prod": "shop"}`, if `nyl-reconcile` can deploy one."""
     rollback_range: str = ""

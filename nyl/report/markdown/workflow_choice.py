@@ -13,7 +13,7 @@ The command is a `CommandLine`, with the `name` "resume", the `environment` "pro
     nyl-operate     runs one *operation*, such as `hold`. `deploy` and `rollback` deploy a revision that a person chose.
 
 The `MarkdownContext` describes this run, and lists the workflows, inputs and operations that the repository has.
-Workflows from earlier releases of nyl have fewer, so a command may have no equivalent.
+The user may have deleted or edited a workflow, so a command may have no equivalent.
 
 Deploying the branch's tip would undo a rollback or a hotfix. Suppose that commit B broke `prod`, and that someone rolls
 it back to commit A. A report can then come from two kinds of run:
@@ -174,9 +174,7 @@ class WorkflowChooser:
     def _preserving_kept_commit(self, line: CommandLine, options: set[str]) -> str | None:
         """Return a workflow that leaves `kept_commit` deployed, for a command that has it as its --source."""
         if line.name == "reconcile" and line.has("reapply"):
-            # The operation `reapply` runs from the kept commit, but not in the earlier workflows that ignore pauses.
-            if self.context.ignores_pauses:
-                return None
+            # The operation `reapply` runs from the kept commit.
             return self._matching_operation(line, options.difference(JOB_FILE_OPTIONS))
         if self.context.chosen_revisions:  # This run is a `deploy` or `rollback`, so continue it.
             return self._deploy_or_rollback_operation(
@@ -232,9 +230,6 @@ class WorkflowChooser:
 
     def _job_summary(self, environment: str) -> str | None:
         """Refer to the job summary of the workflow that deploys an environment, because it shows the plans."""
-        # The `nyl-promote` of earlier releases, which lacks the input `skip-plan`, shows no plans.
-        if environment in self.redeploys and not self._has_inputs("nyl-promote", {"skip-plan"}):
-            return None
         workflow = self._usual_deployment(environment)
         if workflow is None:
             return None
@@ -249,7 +244,6 @@ class WorkflowChooser:
     def _matching_operation(self, line: CommandLine, options: set[str]) -> str | None:
         """Return `nyl-operate` with the command's entry in `_OPERATIONS`."""
         operation = _OPERATIONS.get((line.name, *sorted(options - _OPERATE_INPUTS)))
-        # The `nyl-operate` of an earlier release offers fewer operations.
         if operation is None or operation not in self.context.operations:
             return None
         # The workflow's input `unit` takes only one name.
@@ -353,11 +347,6 @@ def restoring_step(incident: Incident, context: MarkdownContext) -> CommandLine 
     if reconcile.has("source") and (promotions or reconcile.has("unit")):
         return None
     return promotions[0] if promotions else reconcile
-
-
-def has_plan_only(context: MarkdownContext, workflow: str) -> bool:
-    """Return whether a generated workflow has the checkbox `plan-only`, which those of earlier releases lack."""
-    return "plan-only" in context.workflow_inputs.get(workflow, ())
 
 
 def approve_url(context: MarkdownContext) -> str:

@@ -45,7 +45,6 @@ def test_the_action_runs_each_operation_that_the_workflow_offers(operation):
     [
         ("destroy", {}, "one of hold, rollback, resume"),
         ("hold", {"unit": ""}, "set unit to one name"),
-        ("teardown", {"unit": " app"}, "set unit to one name"),
         ("reapply", {"unit": "app\n--source=work"}, "set unit to one name"),
         ("state-init", {}, "leave unit empty"),
         ("state-move", {}, "the environment that the unit leaves"),

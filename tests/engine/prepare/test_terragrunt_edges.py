@@ -10,7 +10,6 @@ from nyl.engine.commands.get import unit_graph
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.unit_versions import UnitVersions
-from nyl.project.github_settings import GitHubSettings
 from tests.engine.projects import workspace
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.terragrunt import declare, dependency, environments
@@ -166,9 +165,9 @@ def test_derived_edges_order_the_graph_the_stages_and_the_history(world):
     assert open_invocation(workspace(world), Selection(("dev", "shared")), SourceChoice()).order == ("shared", "dev")
     assert UnitVersions(workspace(world), "dev").with_producers("app", commit) == {"app", "net"}
 
-    settings = GitHubSettings(stages=("*",))
-    assert project_usage(workspace(world), settings).stages == 2
-    assert project_usage(workspace(declare(world, "dev/app", ON_NET)), settings).stages == 1
+    world.write("nyl.toml", (world.root / "nyl.toml").read_text() + '[github]\nstages = ["*"]\n')
+    assert project_usage(workspace(world)).stages == 2
+    assert project_usage(workspace(declare(world, "dev/app", ON_NET))).stages == 1
 
 
 def test_validate_names_the_directories_that_terragrunt_would_deploy_without_a_unit(world):

@@ -49,7 +49,7 @@ def repin(world, pin, newline=b"\n"):
 
 def update(world):
     opened = workspace(world)
-    planned = plan_update(opened.repository, opened.worktree, None, lambda _: Usage())
+    planned = plan_update(opened.repository, opened.worktree, None, Usage())
     apply_update(world.root, planned)
     return planned
 

@@ -7,12 +7,12 @@ from nyl.project.scaffold import workflow_updates
 from nyl.project.scaffold.existing_workflows import form_lacks_environment, nyl_workflow_paths
 from nyl.project.scaffold.generated_files import with_header
 from nyl.project.scaffold.workflow_check import github_files
-from nyl.project.scaffold.workflow_migration import carry_over
 from nyl.project.scaffold.workflow_templates import Usage, render_workflows
 from tests.engine.projects import workspace
 from tests.support.worlds.world import World
 
 ACTION = ".github/actions/nyl"
+APPROVE_WORKFLOW = ".github/workflows/nyl-approve.yml"
 WORKFLOWS = render_workflows(GitHubSettings(), Usage(verifies=False))
 
 
@@ -29,7 +29,7 @@ def world(tmp_path, monkeypatch):
 
 def update(world, action=None):
     opened = workspace(world)
-    return workflow_updates.plan_update(opened.repository, opened.worktree, action, lambda _: Usage())
+    return workflow_updates.plan_update(opened.repository, opened.worktree, action, Usage())
 
 
 @pytest.mark.parametrize("migrated", [b"/.github/", b"/.github/actions/nyl-setup"])
@@ -66,28 +66,23 @@ def test_the_local_action_is_deleted_only_if_no_workflow_uses_it(world, name, us
 
 
 @pytest.mark.parametrize(
-    ("before", "added", "lost"),
+    ("start", "called", "is_deleted"),
     [
-        (b"", b'[github]\nvariables = ["REGION"]\n', ()),
-        (b"# a\r\n# b", b'\r\n\r\n[github]\r\nvariables = ["REGION"]\r\n', ()),
-        (b"[github]\nvariables = ['REGION']\n", b"", ()),
-        (b"[github]\n", b"", ('variables = ["REGION"]',)),
+        (with_header(b""), "nyl-deploy", True),
+        (b"env:\n  PROJECT: . # the folder of nyl.toml\n", "nyl-deploy", True),
+        (with_header(b""), "nyl-reconcile", False),
+        (b"", "nyl-deploy", False),
     ],
 )
-def test_settings_are_carried_over_only_into_a_new_github_section(before, added, lost):
-    files = {".github/workflows/nyl-plan.yml": b"env:\n  REGION: ${{vars.region}}\n"}
-    assert carry_over(files, before) == (before + added, lost)
+def test_a_generated_approval_that_would_deploy_without_nyl_reconcile_is_deleted(world, start, called, is_deleted):
+    world.write(APPROVE_WORKFLOW, start + f"jobs: {{approve: {{uses: ./.github/workflows/{called}.yml}}}}".encode())
+    planned = update(world)
+    deletions = [(change.path, change.needs_review) for change in planned.changes if change.verb == "delete"]
+    assert ((APPROVE_WORKFLOW, True) in deletions) == is_deleted
+    assert (APPROVE_WORKFLOW in planned.missing_calls) != is_deleted
 
 
-@pytest.mark.parametrize(("field_type", "is_lacking"), [("environment", True), ("string", False)])
-def test_a_form_without_options_lacks_a_new_environment_unless_it_takes_any_text(field_type, is_lacking):
-    form = f"on:\n  workflow_dispatch:\n    inputs:\n      environment: {{type: {field_type}}}\n"
+@pytest.mark.parametrize(("field", "is_lacking"), [("{type: choice, options: [dev]}", True), ("{type: string}", False)])
+def test_a_form_lacks_a_new_environment_unless_it_takes_any_text(field, is_lacking):
+    form = f"on:\n  workflow_dispatch:\n    inputs:\n      environment: {field}\n"
     assert form_lacks_environment({".github/workflows/nyl-operate.yml": form.encode()}, "prod") == is_lacking
-
-
-@pytest.mark.parametrize(("prefix", "actions"), [("", ["azure/setup-helm"]), ("# ", [])])
-def test_a_retired_pin_gets_a_replacement_unless_it_is_commented_out(world, prefix, actions):
-    world.write(
-        f"{ACTION}-setup/action.yml", f"{prefix}- uses: azure/setup-helm@1a275c3b69536ee54be43f2070a358922e12c8d4"
-    )
-    assert [pin.partition("@")[0] for pin in workflow_updates.retired_pins(world.root)] == actions

@@ -100,4 +100,4 @@ def test_a_workflow_that_passes_the_stages_as_json_learns_which_secret_drops_the
 
     first = next(github.start_merge())
 
-    assert "contains a line of the secret in CONFIG. Run `nyl update github`" in first.text
+    assert "contains a line of the secret in CONFIG. Pass the output `route`" in first.text

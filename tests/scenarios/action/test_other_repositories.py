@@ -1,6 +1,7 @@
 """Private repositories other than the project's, over HTTP with a token for each."""
 
 import hashlib
+import json
 import os
 import re
 from collections.abc import Iterator, Mapping
@@ -19,7 +20,6 @@ from nyl.git.updates import RefUpdate
 from nyl.project.config import load_config
 from nyl.project.scaffold.workflow_check import LOCAL_ACTION
 from nyl.project.scaffold.workflow_templates import Usage, render_workflows
-from tests.compatibility.snapshot import FIXTURE
 from tests.support.actions.events import REPOSITORY, push, workflow_dispatch
 from tests.support.actions.runner import ACTION, load
 from tests.support.actions.workflows import artifact_actions
@@ -177,12 +177,14 @@ def test_the_manuals_examples_deploy_with_a_private_state_submodule_and_module(w
 
 def test_the_action_withholds_the_jobs_token_from_later_steps_too(world: World, host: GitHost) -> None:
     world.environment(state={"repository": {"repoURL": host.add("acme/state")}})
-    workflow = FIXTURE / "0.3.0/workflows/nyl-operate.yml"  # it runs nyl in a script
+    script = {"run": "nyl state init -e dev --author 'Mona <mona@example.com>'"}
+    steps = [{"uses": "actions/checkout@v5"}, {"uses": LOCAL_ACTION, "with": {"command": "validate"}}, script]
+    workflow = world.tmp / "custom.yml"
+    workflow.write_text(json.dumps({"jobs": {"init": {"steps": steps}}}))
     runner = host.runner(workflow_dispatch(world.commit()), actions={LOCAL_ACTION: ACTION})
     helper = HELPER.replace(READ_TOKEN, WRITE_TOKEN)
     world.git("config", "credential.helper", helper, cwd=runner.workspace)
-    inputs = {"operation": "state-init", "environment": "dev", "unit": "", "id": "", "reason": "Test"}
-    run = runner.run_job(workflow, "operate", token=TOKEN, inputs=inputs)
+    run = runner.run_job(workflow, "init", token=TOKEN)
     assert (run.failed, host.tokens("acme/state")) == (False, {WRITE_TOKEN}), run.text
 
 

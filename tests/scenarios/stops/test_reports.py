@@ -2,17 +2,15 @@
 
 import re
 import shlex
-import shutil
 from pathlib import Path
 
 import pytest
 
 from tests.scenarios.stops.project import Project, deployed_project
 from tests.scenarios.stops.readers import Reader, WorkflowReader
-from tests.scenarios.stops.table import faulty, with_production
+from tests.scenarios.stops.table import with_production
 from tests.support import tools
 from tests.support.actions.events import pull_request, push, schedule
-from tests.support.actions.runner import ACTION
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import TOKEN, serve_github
 from tests.support.worlds.publications import PublicationWorld
@@ -115,18 +113,6 @@ def test_a_pull_requests_plan_has_the_next_step_of_a_failed_unit(project: Projec
     assert "`operation: recover`, `environment: dev`, `unit: job`, `reason: <text>`" in reader.fix("job")
     reader.follow(reader.fix("job"), "job")
     assert reader.unit("job")["result"] == "executed"
-
-
-@pytest.mark.parametrize("release", ["0.1.0+4db1baa", "0.1.0+fc6d777"])
-def test_hints_name_only_the_inputs_of_an_earlier_releases_workflows(project: Project, release: str) -> None:
-    workflows = project.remove(".github/workflows").root / ".github/workflows"
-    shutil.copytree(ACTION / "tests/compatibility/fixture" / release / "workflows", workflows)
-    faulty("failed")(project)
-    reader = WorkflowReader(project, "dev")
-    reader.use_action(command="reconcile", environment="dev")
-    assert "`operation: recover`" in reader.fix("db")
-    assert "workflow with `environment: dev`, `teardown: true`" in reader.fix("old")
-    assert "digests" not in reader.output
 
 
 def test_a_plan_shows_the_change_that_a_reapply_would_make(project: Project) -> None:

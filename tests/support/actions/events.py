@@ -20,9 +20,12 @@ class Event:
     repository: str = REPOSITORY
     run_id: int = 4711
     actor: str = "octocat"
+    workflow: str = ""
+    """The workflow that the event starts, such as `nyl-plan`."""
 
     def context(self, server: str, api: str) -> dict[str, Any]:
         """Return the part of the `github` context that GitHub sends to a runner, given the URLs of GitHub."""
+        workflow_ref = f"{self.repository}/.github/workflows/{self.workflow}.yml@{self.ref}"
         return {
             "event_name": self.name,
             "event": dict(self.payload),
@@ -40,6 +43,7 @@ class Event:
             "server_url": server,
             "api_url": api,
             "workflow": "nyl",
+            **({"workflow_ref": workflow_ref, "workflow_sha": self.sha} if self.workflow else {}),
         }
 
 

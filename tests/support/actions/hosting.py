@@ -69,7 +69,7 @@ class Hosting:
         head = request.head_sha
         self.world.git("push", "origin", f"+{head}:refs/pull/{request.number}/merge")
         event = pull_request(head, head=head, base=base, number=request.number, into=into, fork=fork)
-        return self.finish(self._workflow_run(event).trigger("nyl-plan", "pull_request", into))
+        return self.finish(self._trigger("nyl-plan", event, into))
 
     def merge(self, into: str = "main") -> bool:
         """Push the checked-out commit, which closes its pull request, and deploy it. Return whether the run passed."""
@@ -82,7 +82,7 @@ class Hosting:
         for request in self.api.pulls:
             request.state = "closed"
         event = push(self.world.git("rev-parse", "HEAD"), f"refs/heads/{into}", before=before)
-        return self._workflow_run(event).trigger("nyl-reconcile", "push", into)
+        return self._trigger("nyl-reconcile", event, into)
 
     def finish(self, run: Iterable[StepsRun]) -> bool:
         """Run the remaining jobs, and return whether they passed."""
@@ -96,7 +96,7 @@ class Hosting:
         """Start a workflow manually, and return whether the run passed."""
         tip = self.world.git("ls-remote", "origin", f"refs/heads/{branch}").split()[0]
         event = workflow_dispatch(tip, ref=f"refs/heads/{branch}", workflow=workflow, **form)
-        run, first = self._workflow_run(event), len(self.jobs)
+        run, first = self._workflow_run(replace(event, workflow=workflow)), len(self.jobs)
         passed = self.finish(run.dispatch(workflow, form))
         self._dispatched.append((run, workflow, form, self.jobs[first:]))
         return passed
@@ -112,12 +112,15 @@ class Hosting:
 
     def preview(self, event: Event) -> bool:
         """Run `nyl-preview` for an event, which may be old, and return whether the run passed."""
-        return self.finish(self._workflow_run(event).trigger("nyl-preview", event.name, "main"))
+        return self.finish(self._trigger("nyl-preview", event, "main"))
 
     @property
     def log(self) -> str:
         """The log of the last job."""
         return self.jobs[-1].text
+
+    def _trigger(self, workflow: str, event: Event, branch: str) -> Iterator[StepsRun]:
+        return self._workflow_run(replace(event, workflow=workflow)).trigger(workflow, event.name, branch)
 
     def _workflow_run(self, event: Event) -> WorkflowRun:
         event = replace(event, run_id=next(self._run_ids))
