@@ -19,7 +19,7 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.execution import records
-from nyl.engine.execution.agenda import AnyOutcome, Ended, RunOutcome, Started, Unblocked
+from nyl.engine.execution.agenda import AnyOutcome, Ended, Started, Unblocked
 from nyl.engine.execution.audit import used_approval
 from nyl.engine.execution.claims import ClaimGuard, Request
 from nyl.engine.execution.record_changes import input_changes_of
@@ -235,19 +235,6 @@ class Executions(Struct, frozen=True):
     def renew(self, names: Iterable[str]) -> None:
         """Update the status of the units and of all their direct and indirect consumers, even blocked ones."""
         self.resolver.renew(names)
-
-
-def resolve_again(resolver: Resolver, outcome: RunOutcome, ledger: Ledger) -> None:
-    """Update every unit's status from a new `ledger`, because another writer has changed nyl's state during the run.
-
-    If `db` has succeeded, but now has another execution key, it is removed from `outcome.ended`, so that it runs again.
-    """
-    resolver.rebase(ledger)
-    for name, ended in list(outcome.ended.items()):
-        if not isinstance(ended.outcome, Succeeded):
-            continue
-        if resolver.resolutions[name].key != ended.started.document.execution_key:
-            del outcome.ended[name]
 
 
 def _with_claims(observed: ObservedUnit, request: Request, outcome: AnyOutcome) -> ObservedUnit:

@@ -21,10 +21,9 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
-from nyl.core.sentences import CommandLine, preview_command
+from nyl.core.sentences import preview_command
 from nyl.core.structs import replace
 from nyl.engine.commands.teardown import TeardownRun
-from nyl.engine.commands.teardown_conclusion import TeardownConclusion
 from nyl.engine.execution.executor import UnitExecutor
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.activity import PreviewReport
@@ -139,7 +138,7 @@ class _Removal(TeardownRun):
         self._expired_only = expired_only
         self.refusals = refusals
         self._corrected_by_source: Mapping[str, DesiredUnit] = {}
-        self._continuation: CommandLine = preview_command("down", self._name).with_options(
+        self._continuation = preview_command("down", self._name).with_options(
             source=request.source and shlex.quote(request.source), allow_incomplete=request.allow_incomplete
         )
 
@@ -173,9 +172,6 @@ class _Removal(TeardownRun):
             self._lifecycle.preview.corrected = corrections.documents
             self._warnings += corrections.warnings
         return self._lifecycle.facts
-
-    def _conclude(self) -> TeardownConclusion:
-        return replace(super()._conclude(), rerun_command=self._continuation)
 
     def _teardowns(self) -> Iterator[Teardowns]:
         """Request every unit's deletion, and yield the teardowns. Once they have run, collect the refusals."""

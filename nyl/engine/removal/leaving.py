@@ -6,14 +6,14 @@ the field `deletion` of the unit's desired document. The marked document goes in
 changes to the state. `nyl teardown` marks a unit with `with_request` instead, even if the unit is still declared.
 """
 
-from collections.abc import Mapping, Set
+from collections.abc import Mapping
 
 from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.attempts import for_teardown
-from nyl.engine.rules.declarations import RecordedKinds, policy_of
+from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import (
     RETURNS,
@@ -36,8 +36,6 @@ class LifecycleChanges(Struct, frozen=True):
     """Unit -> its change of lifecycle, such as from active to deleting."""
     before: Mapping[str, DesiredUnit] = {}
     """Unit -> its document before that change."""
-    updated: frozenset[str] = frozenset()
-    """The units whose deletion policy differs from the stored one."""
 
     def having(self, change: LifecycleChange) -> tuple[str, ...]:
         """Return the sorted names of the units with this change."""
@@ -60,7 +58,6 @@ def mark_leaving_units(
         if declared_kind == recorded_kind:
             effect = LeavingEffect.TEARDOWN  # a placeholder, which `decide_lifecycle` ignores for a unit that stays
         else:
-            _remember_policy(ledger, document, leaving_rules)
             with_newest_policy = leaving_rules.with_policy(document)
             if with_newest_policy != document and not ledger.is_held(name):
                 document = with_newest_policy
@@ -80,28 +77,7 @@ def mark_leaving_units(
             ledger.drop(name)
         else:
             ledger.desired[name] = transition.document
-    return LifecycleChanges(owned, transitions, documents_before, _units_with_changed_policy(ledger))
-
-
-def undo_marks(ledger: Ledger, changes: LifecycleChanges, kept: Set[str]) -> None:
-    """Undo `mark_leaving_units`, so that it can be repeated after another writer has changed the state.
-
-    The marks of the `kept` units stay, because this run has started them or imported their results.
-    """
-    for name in (changes.moves.keys() | changes.updated) - kept:
-        ledger.dropped.discard(name)
-        ledger.desired.pop(name, None)
-
-
-def _remember_policy(ledger: Ledger, document: DesiredUnit, leaving_rules: RecordedKinds) -> None:
-    """If this run has changed a unit's document, save its deletion policy in `leaving_rules`.
-
-    Suppose that the state has Teardown for `db`, but the run has found a newer Retain in Git. `undo_marks` may discard
-    the changed document. When `db` is then marked again, `leaving_rules.with_policy` restores Retain.
-    """
-    unit = document.unit
-    if unit.uid is not None and unit.name in ledger.desired:
-        leaving_rules.policies.setdefault(unit.uid, policy_of(document.resolved_spec))
+    return LifecycleChanges(owned, transitions, documents_before)
 
 
 def _successor_address(ledger: Ledger, name: str) -> str | None:
@@ -114,17 +90,6 @@ def _successor_address(ledger: Ledger, name: str) -> str | None:
     if look_alike is None or not look_alike.shares_resources:
         return None
     return look_alike.address
-
-
-def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
-    changed = set()
-    for name, document in ledger.desired.items():
-        stored = ledger.snapshot.desired.get(name)
-        if document.deletion is None or stored is None:
-            continue
-        if policy_of(document.resolved_spec) != policy_of(stored.resolved_spec):
-            changed.add(name)
-    return frozenset(changed)
 
 
 def with_request(ledger: Ledger, name: str, options: TeardownOptions, leaving_rules: RecordedKinds) -> DesiredUnit:

@@ -36,9 +36,6 @@ class TeardownRecord(Struct):
     """Each decided unit's last observed document, which may have been imported from a dead run."""
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
-    with_inherited_producers: set[str] = field(default_factory=set)
-    """Suppose that a retained `data` uses the script `wait`, which uses `server`. If `wait` is released, `data` records
-    `server` as its producer. It is listed here, so that the run can undo that change if it must decide again."""
 
     def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
         """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""

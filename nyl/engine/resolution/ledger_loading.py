@@ -55,8 +55,7 @@ def load_ledger(
         if not (skips_invalid_renames and is_invalid_rename):
             raise
         renames = {}
-    ledger = replace(ledger_of(store, snapshot), renames=renames)
-    ledger = ledger.overlay(snapshot)  # This applies the renames, so `ledger.snapshot` has the new names.
+    ledger = ledger_of(store, snapshot).with_new_names(renames)
     # During a run, `nyl hold` asks that run to record the hold. Keep the holds that a dead run did not record.
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):

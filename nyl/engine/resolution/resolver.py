@@ -246,12 +246,6 @@ class Resolver:
         self._early_reviews.clear()
         self.renew(self._order)
 
-    def rebase(self, ledger: Ledger) -> None:
-        """Resolve all units against a newer ledger."""
-        self.ledger = ledger
-        self._early_evaluations.clear()
-        self.renew(self._order)
-
     def ready(self, only: frozenset[str] | None) -> list[str]:
         """Return the sorted names of the units that can run now, limited to `only` if given."""
         return self._with_status(DecisionStatus.READY, only, inspecting=False)

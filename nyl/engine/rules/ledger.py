@@ -90,20 +90,18 @@ class Ledger(Struct, dict=True):
     restored: dict[str, ObservedUnit] = {}
     """The results of the released units that `restore` has brought back."""
 
-    def overlay(self, snapshot: StateSnapshot) -> "Ledger":
-        """Return a copy of the ledger on top of `snapshot`, with `renames` applied to that snapshot.
-
-        A run calls this when it starts, and again if another command has changed the state since the run read it.
-        """
-        if not self.renames:
-            return replace(self, snapshot=snapshot)
-        renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
-        new_names = self.renames.values()
+    def with_new_names(self, renames: Mapping[str, str]) -> "Ledger":
+        """Return a copy of a new ledger, in whose snapshot the units are renamed. `renames` maps old to new names."""
+        if not renames:
+            return self
+        snapshot = self.snapshot
+        renamed = Renaming(snapshot.environment, renames).snapshot(snapshot)
+        new_names = renames.values()
         # If the state already has a record under a new name, the rename overwrites it. Keep its failures and its hold.
         renamed = with_inherited_attempts(renamed, snapshot, new_names)
         overwritten = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
         kept_holds = {document.unit.name: document.hold for document in overwritten if document.hold}
-        return replace(self, snapshot=renamed, before_renames=snapshot, holds=kept_holds | self.holds)
+        return replace(self, snapshot=renamed, renames=renames, before_renames=snapshot, holds=kept_holds | self.holds)
 
     def moved_from(self, unit: str) -> str | None:
         """Return the stored name of a unit that this run renames."""
@@ -154,7 +152,7 @@ class Ledger(Struct, dict=True):
             self.desired[unit] = kept
 
     def finish_removal(self, unit: str) -> None:
-        """Drop a removed unit. After `nyl teardown --hold`, a held document remains, so that no run recreates it."""
+        """Drop a removed unit. If it has a hold or gets one, a held document remains, so that no run recreates it."""
         self.drop(unit, after_removal(self.desired_of(unit)))
 
     def observed_of(self, unit: str) -> ObservedUnit | None:

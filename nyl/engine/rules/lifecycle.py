@@ -238,9 +238,13 @@ def mark_retained(document: DesiredUnit, spared_since: str | None = None) -> Des
 
 
 def after_removal(document: DesiredUnit | None) -> DesiredUnit | None:
-    """Return the held document that remains after a teardown with --hold, or None."""
-    deletion = document.deletion if document else None
-    if document is None or deletion is None or deletion.requested is None or not deletion.hold:
+    """Return the held document that remains after the teardown of a held unit or with --hold, or None."""
+    if document is None:
+        return None
+    if document.hold is not None:  # A dead run tore the unit down before it could see the hold.
+        return held_without_incarnation(document, document.hold)
+    deletion = document.deletion
+    if deletion is None or deletion.requested is None or not deletion.hold:
         return None
     requested = deletion.requested
     return held_without_incarnation(document, Hold(requested.by, requested.at, requested.reason))

@@ -50,7 +50,7 @@ class EarlyEnd(Struct, frozen=True):
     saved: SavedCopy | None = None
     """The local copy of a run that could not push. If it has no `files`, its `content` is printed instead."""
     continuation: CommandLine | None = None
-    """The command that imports the results, if it is not `nyl reconcile`."""
+    """The command that imports the results, if it is not a plain `nyl reconcile`."""
 
     @property
     def cause(self) -> NylError:
@@ -136,11 +136,22 @@ def cancelled_before_start_error(environment: str) -> NylError:
     )
 
 
-def _cancelled_error(environment: str, continuation: CommandLine) -> NylError:
-    """Return NYL-RUN-CANCELLED for a run that started units."""
+def state_edited_error(environment: str, continuation: CommandLine) -> NylError:
+    """Return NYL-STATE-CONTENDED for a run whose transition would overwrite a person's edit of the state."""
     return NylError(
-        Code.RUN_CANCELLED,
-        f"The run of {environment} was cancelled; the results of finished units are kept on its run ref.",
-        Sentence("run ", continuation, " to import its results"),
+        Code.STATE_CONTENDED,
+        f"Someone pushed to the state of {environment} during this run. To keep that edit, the run did not write to "
+        "the state.",
+        Sentence("run ", continuation, " to continue"),
         environment=environment,
     )
+
+
+def _cancelled_error(environment: str, continuation: CommandLine) -> NylError:
+    """Return NYL-RUN-CANCELLED for a run that started units."""
+    fix = Sentence("run ", continuation, " to import its results")
+    if continuation.name == "teardown":  # It would also destroy the remaining units.
+        recover = command("recover", environment)
+        fix = Sentence("run ", recover, " to import its results; to continue the teardown, run ", continuation)
+    message = f"The run of {environment} was cancelled; the results of finished units are kept on its run ref."
+    return NylError(Code.RUN_CANCELLED, message, fix, environment=environment)

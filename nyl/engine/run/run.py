@@ -8,7 +8,8 @@ Suppose that a commit changes `db` and removes `cache`. `Run.report` performs th
 4. `_conclude` returns a `RunConclusion`, which describes the *transition*: the run's changes to nyl's state.
 5. `_commit` writes the transition and releases the lease. `report` returns the environment's *section* of the report.
 
-A run that is cancelled or cannot write its transition *ends early*. The next run imports its results from its run ref.
+A run *ends early* if it is cancelled or cannot write its transition, for example because a person has pushed to the
+state meanwhile. It never decides twice. The next run imports its results from its run ref.
 """
 
 from abc import ABC, abstractmethod
@@ -21,7 +22,7 @@ from msgspec import Struct
 
 from nyl.core.clock import Clock, Instant
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import CommandLine, preview_command
+from nyl.core.sentences import CommandLine
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Agenda, RunOutcome
 from nyl.engine.execution.executor import UnitExecutor, open_executor
@@ -32,18 +33,18 @@ from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.runners import runner_name
-from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held
 from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.rules.teardown import TeardownStatus
 from nyl.engine.run.commit_messages import RunDescription, headline, summary, trailers
-from nyl.engine.run.early_end import end_early
+from nyl.engine.run.early_end import end_early, state_edited_error
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.state.leasing.release import Released
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import Hold
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
+from nyl.state.storage.push import StateMoved
 from nyl.units.log_files import UnitLogs
 
 _NO_COMMITS = Landed(desired=None, observed=None)
@@ -80,6 +81,7 @@ class Run(ABC):
 
     A subclass makes its decisions in `_resolve`. Its `_executions` and `_teardowns` then yield *agendas*: sources of
     work from which the scheduler takes the ready units. `recorded` loads the driver and files of a unit in nyl's state.
+    `continuation` is the command to suggest if the run ends early.
     """
 
     def __init__(
@@ -88,6 +90,7 @@ class Run(ABC):
         request: ReconcileRequest | TeardownRequest,
         transaction: Transaction,
         recorded: RecordedUnits,
+        continuation: CommandLine,
     ) -> None:
         self._invocation = invocation
         self._workspace = invocation.workspace
@@ -99,7 +102,7 @@ class Run(ABC):
         self._logs = None if request.unit_log_dir is None else UnitLogs(request.unit_log_dir)
         self._outcome = RunOutcome()  # The scheduler records here which units ended, and why the run stopped.
         self._warnings: list[Diagnostic] = []
-        self._continuation = _preview_continuation(self._workspace, self._name)
+        self._continuation = continuation
         self.ended_early: NylError | None = None
         """The error that prevented the transition commit, or None."""
 
@@ -114,27 +117,14 @@ class Run(ABC):
             return self._section(self._run_and_commit(session, executor), executor)
 
     def _run_and_commit(self, session: Session, executor: UnitExecutor) -> _CommitResult:
-        """Resolve, execute and tear down the units, and write the results.
-
-        If another writer changes the state first, its change must not be overwritten. The run then keeps its results,
-        resolves against the newer state, and does any work that remains.
-        """
-        initial_state = session.snapshot
-        facts = self._resolve(initial_state, executor)
+        """Resolve, execute and tear down the units, and write the results."""
+        facts = self._resolve(session.snapshot, executor)
         scheduler = self._scheduler(session, facts)
         self._outcome = scheduler.outcome
-
-        def run_units(state: StateSnapshot) -> RunConclusion:
-            if state is not initial_state:  # After a conflict, the session has read the state again.
-                self._rebase(state)
-            self._execute(scheduler, executor)
-            for agenda in self._teardowns():
-                scheduler.run(agenda)
-            return self._conclude()
-
-        # Call `run_units`, then `commit`. Repeat both after a conflict, and end early after too many conflicts.
-        commit = partial(self._commit, session, facts, executor)
-        return decide_and_write(session, decide=run_units, write=commit, give_up=partial(self._end_early, session))
+        self._execute(scheduler, executor)
+        for agenda in self._teardowns():
+            scheduler.run(agenda)
+        return self._commit(session, facts, executor, self._conclude())
 
     def _execute(self, scheduler: Scheduler, executor: UnitExecutor) -> None:
         """Execute the ready units in parallel, and then the consumers that they unblock, until no unit is ready."""
@@ -175,10 +165,6 @@ class Run(ABC):
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
         """Import dead runs, decide on each unit and apply --approve. Return the run's ID, operation and commit."""
 
-    @abstractmethod
-    def _rebase(self, snapshot: StateSnapshot) -> None:
-        """Resolve again against a newer state, keeping this run's results."""
-
     def _executions(self, executor: UnitExecutor) -> Iterable[Agenda]:
         """Yield the agendas that execute units. Each has finished when the next is requested."""
         return ()
@@ -196,7 +182,7 @@ class Run(ABC):
 
     @abstractmethod
     def _conclude(self) -> RunConclusion:
-        """Return the result of the run so far."""
+        """Return the result of the run."""
 
     def _record_fail_fast_cause(
         self, lifecycle: LifecycleWork, awaiting: Iterable[str] = (), ready: Iterable[str] = ()
@@ -228,7 +214,7 @@ class Run(ABC):
     def _commit(
         self, session: Session, facts: RunFacts, executor: UnitExecutor, conclusion: RunConclusion
     ) -> _CommitResult:
-        """Write the transition and release the lease. Raises StateMoved if another writer came first."""
+        """Write the transition and release the lease, or else end the run early."""
         if self._outcome.cancelled or self._outcome.interruption is not None:
             return self._end_early(session, conclusion, self._outcome.interruption)
         clock = self._workspace.clock
@@ -238,6 +224,10 @@ class Run(ABC):
             landed = self._write(session, transition)
             run = RunDescription(facts.operation, self._name, facts.run, facts.source_commit, runner, clock.now())
             released = _release_lease(session, run, clock, conclusion.consumption, conclusion.unit_kinds)
+        except StateMoved:
+            # Every command takes the lease before it changes the state, so a person has pushed to it. This run's
+            # decisions may contradict that edit. The next run checks everything again, and imports these results.
+            return self._end_early(session, conclusion, state_edited_error(self._name, self._continuation))
         except NylError as error:
             # Raising the error would drop the report of the units that ran.
             return self._end_early(session, conclusion, error)
@@ -271,14 +261,6 @@ def blame_missing_approval(outcome: RunOutcome, awaiting: Sequence[str], ready: 
         outcome.stopped_by = awaiting[0]
 
 
-def _preview_continuation(workspace: Workspace, name: str) -> CommandLine | None:
-    """Return the command that continues a preview's run, or None for any other environment."""
-    environment = workspace.worktree.environments.get(name)
-    if environment is None or not environment.is_preview:
-        return None
-    return preview_command("up", name)
-
-
 def _release_lease(
     session: Session, run: RunDescription, clock: Clock, consumes: Consumption, kinds: Mapping[str, Kind]
 ) -> Released:
@@ -291,11 +273,15 @@ def _release_lease(
     # If there are late holds, `session.release` keeps the lease and returns them. Record them, and try again.
     while not release.ended:
         described = replace(run, evaluated_at=clock.now())
-        transition = _late_holds_transition(session.snapshot, release.late_holds, described, kinds)
-        if not transition.empty:
-            session.commit(transition)
+        decide = partial(_late_holds_transition, holds=release.late_holds, run=described, kinds=kinds)
+        decide_and_write(session, decide, write=partial(_commit_unless_empty, session))
         release = session.release()
     return release
+
+
+def _commit_unless_empty(session: Session, transition: Transition) -> None:
+    if not transition.empty:
+        session.commit(transition)
 
 
 def _late_holds_transition(

@@ -123,14 +123,15 @@ def edit_state(world: World, ref: str, path: str) -> str:
 
 
 @pytest.mark.slow
-def test_state_that_a_person_edits_during_a_run_is_resolved_again_and_nothing_runs_twice(world: World) -> None:
+def test_state_that_a_person_edits_during_a_run_is_resolved_by_the_next_and_nothing_runs_twice(world: World) -> None:
     initialised(world.environment().unit("a"))
     reconciled(world)
     edit = edit_state(world, "refs/heads/nyl/dev/observed", "observed/units/a.yaml")
     world.unit("b", script=edit, writes={"x": "1"}).commit()
-    report = reconciled(world.forget())
+    assert codes(reconciled(world.forget()).environments[0].diagnostics) == ["NYL-STATE-CONTENDED"]
+    report = reconciled(world)
     assert (report.exit, world.ran()) == (0, ["b", "a"])
-    assert verdicts(report) == {"dev/b": "executed", "dev/a": "executed"}
+    assert verdicts(report) == {"dev/b": "imported", "dev/a": "executed"}
     assert world.stored("observed/units/a.yaml")["receipt"]
     assert world.stored("observed/units/b.yaml")["receipt"]["outputs"] == {"x": "1"}
 

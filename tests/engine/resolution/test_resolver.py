@@ -232,17 +232,6 @@ def test_a_consumer_never_reads_past_a_failed_producer_within_a_run(outcome: Any
     assert "web" not in estate.state.desired
 
 
-def test_a_newer_reading_of_the_state_is_resolved_from_the_start() -> None:
-    estate = chain()
-    resolver = estate.resolver()
-    key = resolver.resolutions["db"].key
-    assert key is not None
-    document = desired("db", key)
-    estate.record(document, observed("db", receipt(key, outputs={"host": "h"})))
-    resolver.rebase(estate.ledger())
-    assert resolver.resolutions["web"].status.value == "ready"
-
-
 def test_a_unit_of_another_kind_waits_until_the_former_incarnation_is_deleted() -> None:
     former = desired("db", unit=replace(identity("db"), kind="Terraform"))
     resolution = Estate(DB).record(former, observed("db")).resolutions()["db"]

@@ -80,8 +80,8 @@ def test_a_hold_applies_whether_it_was_recorded_or_sent(document, fields, held):
 
 @table("replaced, held", {"held": (apply_hold(desired(), HOLD), True), "active": (desired(), False)})
 def test_a_renamed_unit_inherits_the_hold_of_the_record_that_it_replaces(replaced, held):
-    newer = snapshot((desired("old"), None), (replaced, None))
-    assert replace(ledger(), renames={"old": "db", "a": "b"}).overlay(newer).is_held("db") is held
+    state = snapshot((desired("old"), None), (replaced, None))
+    assert Ledger(state, stored).with_new_names({"old": "db", "a": "b"}).is_held("db") is held
 
 
 CHANGED = with_attempts(desired(key=OTHER_KEY), None, None)
@@ -97,8 +97,8 @@ CHANGED = with_attempts(desired(key=OTHER_KEY), None, None)
     },
 )
 def test_an_attempt_under_the_new_name_outdates_a_renamed_units_receipt(replaced, attempted):
-    newer = snapshot((desired("old"), observed("old", receipt())), (replaced, None))
-    assert replace(ledger(), renames={"old": "db"}).overlay(newer).has_attempt("db") is attempted
+    state = snapshot((desired("old"), observed("old", receipt())), (replaced, None))
+    assert Ledger(state, stored).with_new_names({"old": "db"}).has_attempt("db") is attempted
 
 
 @table(
@@ -106,6 +106,7 @@ def test_an_attempt_under_the_new_name_outdates_a_renamed_units_receipt(replaced
     {
         "removed": (deleting(), {}, False),
         "removed with --hold": (deleting(requested=REQUEST, hold=True), {}, True),
+        "held before the removal was imported": (apply_hold(deleting(), HOLD), {}, True),
         "held during the run that removed it": (deleting(), {"db": HOLD}, True),
     },
 )
@@ -147,14 +148,6 @@ def test_only_documents_that_differ_are_written() -> None:
     known.results["web"] = checkpoint(observed("web", receipt()))
     wanted, seen = written_documents(known)
     assert (set(wanted), set(seen)) == ({"web"}, {"web"})
-
-
-def test_over_a_newer_reading_own_results_stay() -> None:
-    known = ledger()
-    known.results["db"] = checkpoint(FRESH)
-    newer = replace(known.snapshot, observed_commit="f" * 40)
-    assert known.overlay(newer).observed_of("db") == FRESH
-    assert known.overlay(newer).snapshot.observed_commit == "f" * 40
 
 
 def test_a_condition_keeps_the_provenance_of_the_receipt_next_to_it() -> None:

@@ -1,16 +1,25 @@
-"""The diagnostics of runs that stop without a transition commit."""
+"""The end of a run: late holds, and the diagnostics of a run that stops without a transition commit."""
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit, worst
+from nyl.core.sentences import command
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.model.results import Result
+from nyl.engine.run.commit_messages import RunDescription
 from nyl.engine.run.early_end import EarlyEnd
+from nyl.engine.run.run import _release_lease
+from nyl.state.leasing.release import Released
+from nyl.state.model.documents import Hold, LifecycleState
+from nyl.state.model.snapshot import Consumption
+from nyl.state.storage.push import StateMoved
+from tests.engine.builders import NOW, RUN, S, desired, snapshot
 
 RUN_REF = "refs/nyl/dev/runs/1"
 
@@ -50,6 +59,14 @@ def test_a_cancelled_run_reports_whether_it_left_anything(dispatched: list[str],
     assert claim in reported.message
 
 
+def test_a_cancelled_teardown_is_not_repeated_to_import_its_results() -> None:
+    teardown = command("teardown", "dev", all=True)
+    (reported,) = EarlyEnd("dev", RUN_REF, outcome(dispatched=["database"]), continuation=teardown).diagnostics
+    assert reported.fix == (
+        "run `nyl recover -e dev` to import its results; to continue the teardown, run `nyl teardown -e dev --all`"
+    )
+
+
 def test_errors_of_the_same_kind_are_reported_once() -> None:
     cause = refusal(Code.LEASE_LOST)
     assert end(cause, refusal(Code.LEASE_LOST)).diagnostics == cause.diagnostics
@@ -67,3 +84,12 @@ def test_units_that_no_push_recorded_are_reported_and_uncertain() -> None:
     assert "database (executed)" in reported[1].message
     assert "`nyl lease show -e dev`" in reported[1].fix
     assert worst(diagnostic.code.exit for diagnostic in reported) is Exit.UNCERTAIN
+
+
+def test_a_late_hold_is_written_again_after_a_conflict() -> None:
+    session = Mock(snapshot=snapshot((desired("db"), None)))
+    session.release.side_effect = [Released(late_holds={"db": Hold("alice", NOW, "incident")}, ended=False), Released()]
+    session.commit.side_effect = [StateMoved(()), None]
+    run = RunDescription("reconcile", "dev", RUN, S, "alice@host", NOW)
+    assert _release_lease(session, run, Mock(now=lambda: NOW), Consumption(), {}).ended
+    assert [call.args[0].desired["db"].lifecycle for call in session.commit.mock_calls] == [LifecycleState.HELD] * 2

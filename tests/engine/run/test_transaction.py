@@ -20,7 +20,7 @@ from tests.engine.projects import initialised, workspace
 from tests.support.worlds.world import World
 
 
-def write_with_conflicts(conflicts: int, give_up: Any = None) -> Any:
+def write_with_conflicts(conflicts: int) -> Any:
     """Return the version of the state on which the successful write was based."""
     session: Any = SimpleNamespace(snapshot=SimpleNamespace(environment="dev", version=0))
 
@@ -30,7 +30,7 @@ def write_with_conflicts(conflicts: int, give_up: Any = None) -> Any:
             raise StateMoved(())
         return decision.version
 
-    return decide_and_write(session, lambda snapshot: snapshot, write, give_up)
+    return decide_and_write(session, lambda snapshot: snapshot, write)
 
 
 @pytest.mark.parametrize("conflicts", [0, ATTEMPTS - 1])
@@ -42,11 +42,6 @@ def test_repeated_conflicts_fail() -> None:
     with pytest.raises(NylError) as caught:
         write_with_conflicts(ATTEMPTS)
     assert caught.value.diagnostic.code is Code.STATE_CONTENDED
-
-
-def test_give_up_receives_the_last_decision() -> None:
-    result = write_with_conflicts(ATTEMPTS, lambda decision, error: (decision.version, error.diagnostic.code))
-    assert result == (ATTEMPTS - 1, Code.STATE_CONTENDED)
 
 
 @pytest.fixture
