@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     shell_complete=unit_names,
     help="The unit to recover; repeatable except with --accept.",
 )
-@click.option("--retry", is_flag=True, help="Allow the next reconcile to run the unit again.")
+@click.option("--retry", is_flag=True, help="Allow the next reconcile to run the unit, or its teardown, again.")
 @click.option("--unchanged", is_flag=True, help="Record that the attempts since the last success changed nothing.")
 @single_option("--accept", metavar="RUN", help="Accept the result that this run checkpointed for the unit.")
 @click.option("--abandon-teardown", is_flag=True, help="Stop the unit's started or requested teardown.")

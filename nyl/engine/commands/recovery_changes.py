@@ -45,19 +45,25 @@ from nyl.state.model.snapshot import Consumption, StateSnapshot
 def retry(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
     """Clear a unit's condition so that the next run retries it. Keep its receipt, attempts and other records.
 
-    Raises NYL-UNIT-UNKNOWN, and NYL-RECOVER-REFUSED for a unit without a condition.
+    This also lets an interrupted teardown continue. Raises NYL-UNIT-UNKNOWN, and NYL-RECOVER-REFUSED for any other unit
+    without a condition.
     """
+    summary = {"result": "retry", "reason": reason}
+    if _is_interrupted_before_effects(snapshot, unit):
+        # A condition can only be that of an earlier execution, which this decision does not concern.
+        continued = lifecycle.with_interruption(snapshot.desired[unit], interrupted=False)
+        return _unit_change(snapshot, continued, snapshot.observed.get(unit), None, summary)
     observed, condition = _require_condition(snapshot, unit)
     cleared = replace(observed, condition=None)
     has_other_content = any((cleared.receipt, cleared.teardown, cleared.repair, cleared.claims))
     new_observed = cleared if has_other_content else None  # None deletes the observed document.
-    desired = snapshot.desired[unit]
+    desired = lifecycle.with_interruption(snapshot.desired[unit], interrupted=False)
     # Earlier releases stored no attempts, so `attempts_of` also infers one from the condition. If clearing the
     # condition would lose such an attempt, store the attempt in the desired document.
     would_forget_attempt = attempts_of(desired, new_observed) != attempts_of(desired, observed)
     if would_forget_attempt:
         desired = with_known_attempts(desired, observed)
-    return _unit_change(snapshot, desired, new_observed, condition, {"result": "retry", "reason": reason})
+    return _unit_change(snapshot, desired, new_observed, condition, summary)
 
 
 def mark_unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
@@ -191,6 +197,11 @@ def condition_fields(condition: Condition) -> dict[str, Any]:
     if condition.work is not Work.EXECUTION:
         fields["work"] = str(condition.work)
     return fields
+
+
+def _is_interrupted_before_effects(snapshot: StateSnapshot, unit: str) -> bool:
+    desired = snapshot.desired.get(unit)
+    return desired is not None and lifecycle.is_interrupted(desired) and not lifecycle.is_in_progress(desired)
 
 
 def _require_teardown(snapshot: StateSnapshot, unit: str) -> DesiredUnit:

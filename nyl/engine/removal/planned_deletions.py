@@ -79,7 +79,9 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     document = deletions.record.documents[name]
     effect = deletions.record.effects[name]
     action = _ACTIONS_BY_STATUS.get(decision.status, _ACTIONS_BY_EFFECT[effect])
-    row = decided_row(deletions, name, action, _planned_detail(deletions, name, action))
+    if decision.cause is Cause.INTERRUPTED:
+        action = Action.BLOCKED
+    row = decided_row(deletions, name, action, _planned_detail(deletions, name))
     row = replace(row, reason=_deletion_reason(document, leaving))
     # If this teardown or a consumer's has started and is still waiting, that wait remains the row's stop.
     if row.cause is Cause.TEARDOWN_WAIT:
@@ -91,12 +93,12 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     return row
 
 
-def _planned_detail(deletions: Deletions, name: str, action: Action) -> str:
+def _planned_detail(deletions: Deletions, name: str) -> str:
     """Explain a plan's row: the options that the deletion needs, or else the reason for its decision."""
     decision = deletions.record.decisions[name]
     document = deletions.record.documents[name]
     detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
-    if action is Action.BLOCKED:
+    if decision.status in (TeardownStatus.FAILED, TeardownStatus.UNCERTAIN):
         detail = f"{decision.status.value}, waits for an operator: {detail}"
     if deletions.never_ran(name):
         detail = NEVER_RAN

@@ -92,6 +92,8 @@ def _finished_row(deletions: Deletions, ended: Ended, decision: TeardownDecision
     row = finished_row(ended, ended.started.document.unit.kind, recovers=next_run_recovers)
     if isinstance(ended.outcome, Removed):
         row = replace(row, detail=ended.outcome.incomplete)  # the resources that may remain
+    if decision.cause is Cause.INTERRUPTED:
+        return replace(row, stop=decision.stop)
     # If the teardown failed before it destroyed anything, the next run may retry it without `nyl recover`.
     if row.stop is not None and ended.unit in deletions.failed_before_start:
         row = replace(row, retryable=True, stop=replace(row.stop, lifted_by=_PLAIN_RECONCILE))
@@ -163,10 +165,12 @@ def status_rows(
 
 def _pending_row(deletions: Deletions, name: str) -> UnitReport:
     """Report a unit whose deletion a run has recorded or started, but not finished."""
-    status = deletions.record.decisions[name].status
+    decision = deletions.record.decisions[name]
+    status = decision.status
     observed = deletions.observed_of(name)
     condition_reason = observed.condition.reason if observed and observed.condition else ""
-    if is_uncertain(observed) and status is not TeardownStatus.HELD:
+    waits_regardless = status is TeardownStatus.HELD or decision.cause is Cause.INTERRUPTED
+    if is_uncertain(observed) and not waits_regardless:
         return _status_row(deletions, name, UnitState.UNCERTAIN, condition_reason)
     has_started = is_in_progress(deletions.record.documents[name])
     verdict = _STATES_BY_STATUS.get(status, UnitState.TEARING_DOWN if has_started else UnitState.PENDING_TEARDOWN)

@@ -10,7 +10,7 @@ from enum import Enum
 from msgspec import Struct
 
 from nyl.core.structs import replace
-from nyl.engine.rules.lifecycle import mark_pending
+from nyl.engine.rules.lifecycle import is_in_progress, mark_pending
 from nyl.state.model.coordination import Break, Checkpoint, RunState
 from nyl.state.model.documents import (
     Condition,
@@ -52,6 +52,8 @@ class DeadRunEntry(Struct, frozen=True):
     """Whether the run used --local. It held no lease on the remote, so its order among the remote's runs is unknown."""
     attempted_keys: frozenset[str] = frozenset()
     """The execution keys with which later --local runs failed before any effect. See `_with_failed_attempt`."""
+    began_teardown: bool = False
+    """Whether the run called the driver to tear the unit down, rather than only to plan that."""
 
     @property
     def work(self) -> Work:
@@ -132,6 +134,7 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
         # The run had started the unit again. Of the earlier result, only a teardown's progress still counts.
         teardown_progress = checkpoint.observed.teardown
         checkpoint = None
+    began_teardown = document is not None and is_in_progress(document)
     if document is not None and checkpoint is not None and checkpoint.is_unstarted_teardown:
         document = mark_pending(document)  # The teardown failed before it destroyed anything, so it has not started.
     return DeadRunEntry(
@@ -144,6 +147,7 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
         approval=ref.record.approvals.get(unit),
         wait=teardown_progress,
         is_local=ref.record.local,
+        began_teardown=began_teardown,
     )
 
 

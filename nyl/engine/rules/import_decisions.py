@@ -34,7 +34,7 @@ class ImportOutcome(Enum):
     UNCERTAIN = "uncertain"
     """The unit's effects are unknown."""
     TEARING_DOWN = "tearing-down"
-    """Its teardown continues."""
+    """Its teardown has recorded its progress, and continues."""
     PENDING = "pending"
     """Its teardown failed before it started."""
     REMOVED = "removed"

@@ -22,6 +22,7 @@ from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.holds import apply_hold, held_without_incarnation
+from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
     Deletion,
     DeletionIntent,
@@ -189,6 +190,27 @@ def mark_pending(document: DesiredUnit) -> DesiredUnit:
     return replace(document, deletion=replace(document.deletion, teardown=TeardownProgress.PENDING))
 
 
+def is_interrupted(document: DesiredUnit) -> bool:
+    """Return whether a run was cancelled or killed during a teardown, and no person has continued it since."""
+    return document.deletion is not None and document.deletion.interrupted
+
+
+def is_cut_short(result: Checkpoint) -> bool:
+    """Return whether a teardown with this last result counts as interrupted, if its run was cancelled or killed.
+
+    A teardown that has recorded its progress does not. It has handed the removal to a system such as Argo CD, and every
+    later run checks on it, so cancelling one of those runs stops nothing.
+    """
+    return not result.removed and result.observed.teardown is None
+
+
+def with_interruption(document: DesiredUnit, *, interrupted: bool) -> DesiredUnit:
+    """Make a document's teardown wait for a person, or let it continue. A document without one is unchanged."""
+    if document.deletion is None:
+        return document
+    return replace(document, deletion=replace(document.deletion, interrupted=interrupted))
+
+
 def without_teardown(document: DesiredUnit) -> DesiredUnit:
     """Return a document as it was before its teardown was requested or started.
 
@@ -203,7 +225,7 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
     is_teardown_of_declared = deletion.reason is DeletionReason.REPLACE or is_decommission_of_declared
     if deletion.reason in _CAUSED_BY_SOURCE:
         # The commit's removal still stands, so the teardown is pending again.
-        pending = replace(deletion, teardown=TeardownProgress.PENDING, requested=None, hold=False)
+        pending = replace(deletion, teardown=TeardownProgress.PENDING, requested=None, hold=False, interrupted=False)
         restored = replace(document, lifecycle=LifecycleState.DELETING, deletion=pending, hold=None)
     elif is_teardown_of_declared:
         restored = mark_active(document)

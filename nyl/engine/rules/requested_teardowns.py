@@ -51,7 +51,8 @@ def with_teardown_request(document: DesiredUnit, options: TeardownOptions, effec
     """Return the document with the teardown request. A held unit stays held.
 
     `effect` is what the unit's deletion policy asks for, which only `nyl teardown --all` obeys.
-    A repeated request keeps the original author, time and reason unless it adds a hold.
+    A repeated request keeps the original author, time and reason unless it adds a hold. It also continues an
+    interrupted teardown.
     """
     if document.unit.uid is None:
         return _with_hold_only(document, options)
@@ -115,7 +116,7 @@ def _with_repeated_request(deletion: Deletion, new: TeardownRequested, *, hold: 
     # A hold takes its author and reason from the request, so a request that adds the hold replaces the first one.
     kept = new if first is None or adds_hold else first
     confirm_removed = new.confirm_removed or (first is not None and first.confirm_removed)
-    return replace(deletion, requested=replace(kept, confirm_removed=confirm_removed), hold=hold)
+    return replace(deletion, requested=replace(kept, confirm_removed=confirm_removed), hold=hold, interrupted=False)
 
 
 def _deletion_reason(options: TeardownOptions, *, is_declared: bool) -> DeletionReason:

@@ -17,6 +17,8 @@ lease, so its entry can also contradict a result on the remote. That is a *local
     yes        DROPPED              The state has a newer result.           none
     yes        LATE                 The state has the unit as uncertain.    none; `nyl recover --accept` can adopt it
     yes        UNCERTAIN            A local conflict.                       the remote's documents, and a condition
+
+An unfinished teardown is stored as *interrupted*, and waits until a person continues it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -31,6 +33,7 @@ from nyl.engine.rules.dead_run_entries import DeadRunEntry, inherited_entries
 from nyl.engine.rules.exec_repairs import repair_of
 from nyl.engine.rules.import_decisions import ImportDecision, ImportOutcome, decide_import
 from nyl.engine.rules.import_warnings import late_warning, superseded_warning
+from nyl.engine.rules.lifecycle import is_cut_short, with_interruption
 from nyl.state.model.coordination import Break, Checkpoint
 from nyl.state.model.documents import Condition, ConditionState, Data, DesiredUnit, LifecycleState, ObservedUnit, Work
 from nyl.state.model.snapshot import RunRef, StateSnapshot
@@ -123,6 +126,9 @@ class Takeover(Struct, dict=True):
         self.touched.add(unit)
         if entry.approval is not None and fate is not ImportOutcome.DROPPED:
             self.approvals[unit] = entry.approval
+        # A preview has no operator who could continue its teardown.
+        if entry.began_teardown and snapshot.record.preview is None:
+            return _with_interruption(documents)
         return documents
 
     def _is_outdated(self, entry: DeadRunEntry) -> bool:
@@ -247,6 +253,16 @@ def _with_attempts_since_stored_receipt(
     keeps its stored receipt, so the attempts are counted from that receipt instead.
     """
     return with_attempts(document, stored, observed) if has_void_attempts(document, observed) else document
+
+
+def _with_interruption(imported: ImportedDocuments) -> ImportedDocuments:
+    """Make a dead run's unfinished teardown wait, because a person may have stopped the run to save the unit.
+
+    A killed run counts too. GitHub Actions, for example, signals only a step's shell and then kills its processes.
+    """
+    if imported.document is None or imported.checkpoint is None or not is_cut_short(imported.checkpoint):
+        return imported
+    return replace(imported, document=with_interruption(imported.document, interrupted=True))
 
 
 def _with_stored_hold(document: DesiredUnit | None, stored: DesiredUnit | None) -> DesiredUnit | None:

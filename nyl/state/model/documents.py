@@ -110,6 +110,8 @@ class Deletion(Document, frozen=True):
 
     If set, --allow-teardown skips the unit that is being deleted.
     """
+    interrupted: bool = False
+    """Whether a run was cancelled or killed during the teardown, which now waits until a person continues it."""
 
 
 class PendingChange(Document, frozen=True):

@@ -258,13 +258,18 @@ def test_an_outdated_dead_run_leaves_no_attempt():
 @table(
     "document, left, deletion, is_uncertain",
     {
-        "killed during the teardown": (deleting(STARTED), None, STARTED, True),
+        "killed during the teardown": (deleting(STARTED), None, replace(STARTED, interrupted=True), True),
         "killed during a requested teardown": (deleting(REQUESTED), None, REQUESTED, True),
         "killed while it only planned": (deleting(), None, None, False),
-        "failed before its first effect": (deleting(STARTED), UNSTARTED_TEARDOWN, deleting().deletion, False),
+        "failed before its first effect": (
+            deleting(STARTED),
+            UNSTARTED_TEARDOWN,
+            deleting(interrupted=True).deletion,
+            False,
+        ),
     },
 )
-def test_a_dead_runs_teardown_continues_only_if_it_had_started(document, left, deletion, is_uncertain):
+def test_a_dead_runs_teardown_is_imported_only_if_it_had_started(document, left, deletion, is_uncertain):
     after, known = imported((document, left))
     assert (after.deletion, known.condition is not None) == (deletion, is_uncertain)
 

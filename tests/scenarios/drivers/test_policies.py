@@ -282,6 +282,8 @@ def test_a_teardown_that_was_killed_during_its_check_is_checked_again(dev):
     pid.write_text(str(running.pid))
     assert running.wait() == -signal.SIGKILL
     dev.nyl("lease", "break", "-e", "dev", "--reason", "runner was killed")
+    dev.nyl("recover", "-e", "dev")
+    dev.nyl("recover", "-e", "dev", "--unit", "bucket", "--retry", "--reason", "runner was killed")
 
     unplanned = dev.reconcile(exits=3, environ={"TF_CLI_ARGS_plan": "-no-such-option"})
 

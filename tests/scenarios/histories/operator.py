@@ -26,7 +26,8 @@ class Operator:
         """A failure before the first effect must clear without `nyl recover`, and so must any failure of OpenTofu."""
         unfinished = {name for name, _ in self.system.model.unfinished}
         failed = [unit for unit in outcome.units("failed") if unit[1] in unfinished]
-        recovered = [self.recover(*unit) for unit in (*failed, *outcome.units("uncertain"))]
+        interrupted = outcome.units("tearing-down")  # No teardown of these histories waits for another system.
+        recovered = [self.recover(*unit) for unit in (*failed, *outcome.units("uncertain"), *interrupted)]
         return any(recovered)
 
     def recover(self, environment: str, name: str) -> bool:

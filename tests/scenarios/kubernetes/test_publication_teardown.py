@@ -113,6 +113,8 @@ def test_a_kill_after_the_first_phase_was_pushed_is_taken_up_where_it_was(estate
     killed(estate, "after publication push", "--allow-teardown")
     assert f"prod/{WEB}" not in files(estate)
     head = estate.head()
+    assert estate.reconcile("--allow-teardown", exits=2).unit("kubernetes")["cause"] == "interrupted"
+    estate.nyl("recover", "-e", "dev", "--unit", "kubernetes", "--retry", "--reason", "checked")
     again = estate.reconcile("--allow-teardown", exits=2)
     assert (results(again)["kubernetes"], estate.head()) == ("tearing-down", head)
     assert progress(estate)["applications"] == ["argocd/web"]  # type: ignore[index]

@@ -274,7 +274,8 @@ def test_a_teardown_that_ends_otherwise_after_the_signal_is_uncertain(
 
     assert ended(running).verdicts() == {"cache": "uncertain"}
     if idempotent:
-        assert world.reconcile().verdicts() == {"cache": "removed"}
+        assert world.reconcile(exits=2).unit("cache")["cause"] == "interrupted"
+        assert world.report("teardown", "-e", "dev", "--unit", "cache").verdicts() == {"cache": "removed"}
     else:
         assert world.reconcile(exits=4).verdicts() == {"cache": "uncertain"}
 

@@ -46,7 +46,8 @@ class Disk(TestDriver):
     """A file in `$DISKS` that contains `values.zone`. Another zone replaces it.
 
     Each replacement and deletion appends its plan to `$DISKS/destroyed`. The file `$DISKS/<unit>.fault` makes the unit
-    end with `failed` or `uncertain`, or keeps its teardown `waiting`. `unsafe` disables automatic retries.
+    end with `failed` or `uncertain`, or keeps its teardown `waiting`. With `cancelled`, a person presses Ctrl-C.
+    `unsafe` disables automatic retries.
     """
 
     api_version = "disks.nyl.example/v1"
@@ -98,6 +99,9 @@ class Disk(TestDriver):
         planned = _deletion(unit)
         if stopped := context.confirm(lambda: planned) or _fault(unit):
             return stopped
+        if _read(unit, ".fault") == "cancelled":
+            context.cancellation.cancel()
+            return Uncertain("the run was cancelled")
         if _read(unit, ".fault") == "waiting" and not order.confirm_removed:
             return Waiting("the disk is still attached")
         _record(planned)

@@ -229,6 +229,11 @@ def script_never_succeeded(project: Project) -> None:
     project.unit("job", script="false", teardown=["true"]).deploy(exits=3).drop("job").commit()
 
 
+def teardown_cancelled(project: Project) -> None:
+    project.fault("cancelled").nyl(*TEARDOWN.split(), exits=4)
+    project.fault("")
+
+
 def used_by_a_tombstone(project: Project) -> None:
     without_bystander(project).disk("app", from_unit("db", "zone"), deletionPolicy="Retain").deploy(exits=0)
     project.drop("app").deploy(exits=0)
@@ -393,6 +398,8 @@ ROWS = (
     Row(Cause.TEARDOWN_NOT_ALLOWED, script_left, "script", agreeing=(), in_workflows=False, unit="job", destroys=()),
     Row(Cause.SHARED_RESOURCES, script_was_renamed, unit="job", destroys=()),
     Row(Cause.NEVER_SUCCEEDED, script_never_succeeded, unit="job", destroys=()),
+    Row(Cause.INTERRUPTED, teardown_cancelled, "abandoned", destroys=()),
+    Row(Cause.INTERRUPTED, teardown_cancelled, "finished", alternative=1, requested=("db",)),
     Row(Cause.IN_USE, used_by_a_tombstone, "", TEARDOWN, (PLAN_TEARDOWN,), in_workflows=False, requested=("db",)),
     Row(Cause.IN_USE, used_after_leaving, "overridden", ALLOWING, (), alternative=1, in_workflows=False),
     Row(

@@ -159,10 +159,13 @@ def refs_left(history: History) -> Iterator[str]:
 
 
 def uncertain_units(repository: Path, environment: str = "dev") -> dict[str, str]:
-    """Unit -> kind of work, of every unit that has a condition now."""
-    last = StateReader(repository).history(environment).observed[-1]
-    conditions = {name: each["condition"] for name, each in last.units.items() if each.get("condition")}
-    return {name: each.get("work", "execution") for name, each in conditions.items()}
+    """Unit -> kind of work, of every unit that has a condition or an interrupted teardown now."""
+    history = StateReader(repository).history(environment)
+    observed = history.observed[-1].units
+    conditions = {name: each["condition"] for name, each in observed.items() if each.get("condition")}
+    deletions = {name: each["lifecycle"].get("deletion", {}) for name, each in history.desired[-1].units.items()}
+    interrupted = {name: "teardown" for name, deletion in deletions.items() if deletion.get("interrupted")}
+    return interrupted | {name: each.get("work", "execution") for name, each in conditions.items()}
 
 
 def _commits_after(log: EffectsLog, history: History, line: int) -> list[StateCommit]:
