@@ -14,7 +14,7 @@ A *late result* is a checkpoint that a run recorded after the unit was marked un
 *evidence* ref, which a change deletes once no uncertain unit needs it.
 
 A teardown is *pending* if the source removed the unit, *requested* after `nyl teardown`, and *started* once the driver
-was called. Only the last two can be abandoned.
+was called. Only the last two can be abandoned, and a teardown that `nyl teardown --all` has skipped.
 """
 
 from collections.abc import Mapping, Sequence
@@ -209,7 +209,7 @@ def _require_teardown(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
     desired = snapshot.desired.get(unit)
     if desired is None:
         raise no_such_unit(environment, unit, snapshot.desired)
-    if not lifecycle.is_requested_or_started(desired):
+    if not (lifecycle.is_requested_or_started(desired) or lifecycle.is_decommissioned(desired)):
         fix: str = Sentence("check the unit's status with ", command("status", environment))
         if desired.deletion is not None:
             fix = "restore the unit in source to cancel its pending teardown"

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from functools import partial
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import NylError, Problems
+from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.core.exits import Exit
-from nyl.core.sentences import Sentence, command
+from nyl.core.sentences import Sentence, command, map_commands
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.engine.commands.forget_units import has_incarnation
@@ -54,7 +54,7 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
     )
     teardown = tear_down_environment(workspace, request, precondition=_check_deletable)
     if teardown.exit is not Exit.OK:
-        return _incomplete_deletion(operation, teardown)
+        return _incomplete_deletion(operation, _with_own_command(teardown))
     try:
         report = delete_state(workspace, operation)
     except NylError as error:
@@ -121,6 +121,19 @@ def _retained_error(environment: str, unit: str, producers: Sequence[str]) -> Ny
         f", then `nyl state delete -e {environment}`",
     )
     return NylError(Code.STATE_IN_USE, message, fix, environment=environment, unit=unit)
+
+
+def _with_own_command(teardown: EnvironmentReport) -> EnvironmentReport:
+    """Make the fixes of pending teardowns repeat this command, because `nyl teardown --all` would keep the state."""
+    teardown_all = command("teardown", teardown.environment, all=True)
+    delete = command("state delete", teardown.environment, teardown=True)
+
+    def adapted(warning: Diagnostic) -> Diagnostic:
+        if warning.code is not Code.TEARDOWN_PENDING:
+            return warning
+        return replace(warning, fix=map_commands(warning.fix, lambda line: delete if line == teardown_all else line))
+
+    return replace(teardown, diagnostics=tuple(map(adapted, teardown.diagnostics)))
 
 
 def _incomplete_deletion(operation: StateOperation, section: EnvironmentReport) -> Report:

@@ -23,7 +23,7 @@ from nyl.engine.rules.lifecycle import (
     decide_lifecycle,
     with_successor,
 )
-from nyl.engine.rules.requested_teardowns import TeardownOptions, with_teardown_request
+from nyl.engine.rules.requested_teardowns import TeardownOptions, with_teardown_request, without_unproven_request
 from nyl.state.model.documents import DesiredUnit
 
 
@@ -97,6 +97,7 @@ def with_request(ledger: Ledger, name: str, options: TeardownOptions, leaving_ru
 
     The mark is normally a *request*, which records the command's options and lets the teardown proceed. If the unit has
     a successor, it is marked as removed from the source instead, so that the successor's resources are not destroyed.
+    With --all, a script that never succeeded is marked without a request too.
     """
     recorded = ledger.desired_of(name)
     assert recorded is not None
@@ -104,8 +105,13 @@ def with_request(ledger: Ledger, name: str, options: TeardownOptions, leaving_ru
     # Ignore any earlier mark, because `leaving_effect` would only repeat the effect that the mark records.
     effect = leaving_rules.leaving_effect(replace(document, deletion=None))
     successor = ledger.look_alikes.get(name)  # `teardown --all` lists the successors there, and no other units.
-    if successor is None:
-        return with_teardown_request(document, options, effect)
-    transition = decide_lifecycle(document, declared_kind=None, effect=effect)
-    transition = with_successor(transition, successor.address)
-    return transition.document or document  # If the unit is not deployed, there is nothing to mark.
+    if successor is not None:
+        transition = decide_lifecycle(document, declared_kind=None, effect=effect)
+        transition = with_successor(transition, successor.address)
+        return transition.document or document  # If the unit is not deployed, there is nothing to mark.
+    requested = with_teardown_request(document, options, effect)
+    # A preview has no operator to request the teardown of a script that never succeeded.
+    is_preview = ledger.snapshot.record.preview is not None
+    if options.everything and not is_preview:
+        return without_unproven_request(document, requested, ledger.observed_of(name))
+    return requested

@@ -116,7 +116,7 @@ def may_be_torn_down(row: UnitReport) -> bool:
     if row.verdict not in (Action.TEARDOWN, Action.AWAIT_APPROVAL):
         return False
     is_denied = any(result.fails(Enforcement.DENY) for result in row.policies)
-    return not is_denied and row.cause is not Cause.IN_USE
+    return not is_denied and row.cause not in (Cause.IN_USE, Cause.NEVER_SUCCEEDED)
 
 
 def _awaits_answer(row: UnitReport) -> bool:

@@ -158,6 +158,11 @@ def is_requested_or_started(document: DesiredUnit) -> bool:
     return is_in_progress(document) or (document.deletion is not None and document.deletion.requested is not None)
 
 
+def is_decommissioned(document: DesiredUnit) -> bool:
+    """Return whether `nyl teardown --all` has begun a unit's deletion, even without requesting its teardown."""
+    return document.deletion is not None and document.deletion.reason is DeletionReason.DECOMMISSION
+
+
 def with_successor(transition: LifecycleTransition, successor: str | None) -> LifecycleTransition:
     """Add a *successor* to a transition: a declared unit that appears to manage the leaving unit's resources.
 

@@ -17,7 +17,8 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.rules.lifecycle import is_owned
+from nyl.engine.rules.attempts import is_unproven, may_exist
+from nyl.engine.rules.lifecycle import is_owned, is_requested_or_started
 from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus
 from nyl.state.model.documents import (
     Deletion,
@@ -26,6 +27,7 @@ from nyl.state.model.documents import (
     DesiredUnit,
     Hold,
     LifecycleState,
+    ObservedUnit,
     TeardownRequested,
 )
 
@@ -58,6 +60,20 @@ def with_teardown_request(document: DesiredUnit, options: TeardownOptions, effec
         return _with_hold_only(document, options)
     lifecycle = LifecycleState.HELD if document.lifecycle is LifecycleState.HELD else LifecycleState.DELETING
     return replace(document, lifecycle=lifecycle, deletion=_requested_deletion(document, options, effect))
+
+
+def without_unproven_request(before: DesiredUnit, requested: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
+    """Take back the request that --all has added to a script that never succeeded. `before` lacks that request.
+
+    If `mkdir reports` failed because someone else's directory exists, `rm -r reports` would delete it. Only a person
+    who names the unit may request that. The unit stays marked for deletion, so that no run executes it again.
+    """
+    deletion = requested.deletion
+    if deletion is None or deletion.intent is not DeletionIntent.TEARDOWN or is_requested_or_started(before):
+        return requested
+    if not may_exist(before, observed) or not is_unproven(before, observed):
+        return requested
+    return replace(requested, deletion=replace(deletion, requested=None))
 
 
 def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterable[str] = ()) -> frozenset[str]:

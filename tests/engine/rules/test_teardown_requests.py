@@ -3,13 +3,23 @@
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.model.results import LeavingEffect
-from nyl.engine.model.stops import NeededOptions
+from nyl.engine.model.results import Action, LeavingEffect, UnitReport
+from nyl.engine.model.stops import Cause, NeededOptions, Stop
+from nyl.engine.removal.leaving import with_request
+from nyl.engine.rules.attempts import with_attempts, without_start
+from nyl.engine.rules.confirmations import may_be_torn_down
+from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.holds import apply_hold
-from nyl.engine.rules.lifecycle import after_removal, owned_kinds
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import after_removal, is_requested_or_started, owned_kinds
 from nyl.engine.rules.next_steps import allowing_command
-from nyl.engine.rules.requested_teardowns import TeardownOptions, rejected_teardowns, with_teardown_request
-from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus
+from nyl.engine.rules.requested_teardowns import (
+    TeardownOptions,
+    rejected_teardowns,
+    with_teardown_request,
+    without_unproven_request,
+)
+from nyl.engine.rules.teardown import TeardownDecision, TeardownFacts, TeardownStatus, decide_teardown
 from nyl.state.model.documents import (
     DeletionIntent,
     DeletionReason,
@@ -18,8 +28,8 @@ from nyl.state.model.documents import (
     PendingChange,
     TeardownRequested,
 )
-from tests.engine.builders import HOLD, NOW, S, desired
-from tests.engine.rules.tables import OMISSION, deleting, table
+from tests.engine.builders import HOLD, NOW, S, desired, observed, receipt, snapshot, uncertain
+from tests.engine.rules.tables import OMISSION, deleting, table, with_identity, with_spec
 
 ASKED = TeardownRequested("alice", NOW, "broken")
 NAMED, HELD_AFTER, ALL = (
@@ -188,3 +198,45 @@ def test_only_a_requested_hold_outlasts_a_teardown(document):
 def test_a_suggested_reconcile_allows_no_teardown_with_an_unreviewed_plan(grant, any_teardown_has_plan, is_allowed):
     line = allowing_command("dev", grant, any_teardown_has_plan=any_teardown_has_plan)
     assert ("--allow-teardown" in str(line)) is is_allowed
+
+
+FAILED_SCRIPT = with_attempts(ACTIVE, None, None)
+
+
+@table(
+    "document, known, effect, is_requested",
+    {
+        "never succeeded": (FAILED_SCRIPT, None, TEARDOWN, False),
+        "succeeded": (ACTIVE, observed(receipt=receipt()), TEARDOWN, True),
+        "never started": (without_start(FAILED_SCRIPT, None, None), None, TEARDOWN, True),
+        "keeps its resources": (FAILED_SCRIPT, None, RETAIN, True),
+        "is not a script": (with_identity(FAILED_SCRIPT, kind="Terraform"), None, TEARDOWN, True),
+        "was named before": (with_teardown_request(FAILED_SCRIPT, NAMED, TEARDOWN), None, TEARDOWN, True),
+    },
+)
+def test_all_does_not_request_the_teardown_of_a_script_that_never_succeeded(document, known, effect, is_requested):
+    marked = without_unproven_request(document, with_teardown_request(document, ALL, effect), known)
+    assert (marked.lifecycle, is_requested_or_started(marked)) == (LifecycleState.DELETING, is_requested)
+
+
+@table(
+    "options, preview, is_requested",
+    {"--all": (ALL, None, False), "--unit": (NAMED, None, True), "--all in a preview": (ALL, object(), True)},
+)
+def test_such_a_script_needs_no_other_request_if_it_is_named_or_in_a_preview(options, preview, is_requested):
+    script = with_spec(FAILED_SCRIPT, teardown=["true"])
+    state = snapshot((script, None))
+    ledger = Ledger(replace(state, record=replace(state.record, preview=preview)), lambda *_: {})
+    assert is_requested_or_started(with_request(ledger, "db", options, RecordedKinds(lambda _: None))) is is_requested
+
+
+SKIPPED = without_unproven_request(FAILED_SCRIPT, with_teardown_request(FAILED_SCRIPT, ALL, TEARDOWN), None)
+
+
+def test_a_skipped_script_waits_to_be_named_even_if_it_is_uncertain():
+    facts = TeardownFacts(SKIPPED, observed(condition=uncertain()), TEARDOWN, unproven=True)
+    assert decide_teardown(facts, allow_teardown=True).cause is Cause.NEVER_SUCCEEDED
+
+
+def test_a_terminal_does_not_list_a_skipped_script_as_a_loss():
+    assert not may_be_torn_down(UnitReport("db", "Command", Action.TEARDOWN, stop=Stop(Cause.NEVER_SUCCEEDED)))

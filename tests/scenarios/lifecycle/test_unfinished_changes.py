@@ -175,7 +175,8 @@ def test_a_script_is_torn_down_with_its_last_success(shop):
 def test_a_script_that_never_succeeded_is_torn_down_only_on_request(shop):
     deploy(declare(shop, "new", fails=True), exits=3)
     assert deploy(remove(shop, "new"), exits=2).verdicts()["new"] == "pending-teardown"
-    assert "NYL-TEARDOWN-UNPROVEN" in shop.report(*TEARDOWN).codes
+    assert shop.report(*TEARDOWN, exits=2).unit("new")["cause"] == "never-succeeded"
+    assert "NYL-TEARDOWN-UNPROVEN" in shop.report("teardown", "-e", "dev", "--unit", "new").codes
     assert cloud(shop) == {}
 
 

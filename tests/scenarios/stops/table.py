@@ -229,6 +229,10 @@ def script_never_succeeded(project: Project) -> None:
     project.unit("job", script="false", teardown=["true"]).deploy(exits=3).drop("job").commit()
 
 
+def declared_script_never_succeeded(project: Project) -> None:
+    without_bystander(project).unit("job", script="false", teardown=["true"]).deploy(exits=3)
+
+
 def teardown_cancelled(project: Project) -> None:
     project.fault("cancelled").nyl(*TEARDOWN.split(), exits=4)
     project.fault("")
@@ -398,6 +402,17 @@ ROWS = (
     Row(Cause.TEARDOWN_NOT_ALLOWED, script_left, "script", agreeing=(), in_workflows=False, unit="job", destroys=()),
     Row(Cause.SHARED_RESOURCES, script_was_renamed, unit="job", destroys=()),
     Row(Cause.NEVER_SUCCEEDED, script_never_succeeded, unit="job", destroys=()),
+    Row(
+        Cause.NEVER_SUCCEEDED,
+        declared_script_never_succeeded,
+        "all",
+        command="teardown -e dev --all",
+        agreeing=("plan -e dev --teardown --all", PLAN, STATUS),
+        in_workflows=False,
+        unit="job",
+        destroys=("db", "old"),
+        requested=("db", "old"),
+    ),
     Row(Cause.INTERRUPTED, teardown_cancelled, "abandoned", destroys=()),
     Row(Cause.INTERRUPTED, teardown_cancelled, "finished", alternative=1, requested=("db",)),
     Row(Cause.IN_USE, used_by_a_tombstone, "", TEARDOWN, (PLAN_TEARDOWN,), in_workflows=False, requested=("db",)),
