@@ -31,6 +31,7 @@ _MENTIONS_SIGNING = re.compile(
 """Matches "commits must be signed", but not "Signed-off-by"."""
 
 _ABSOLUTE_PATHS = "--path-format=absolute"
+_SAFE_DIRECTORY = "safe.directory"
 _OID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 
 
@@ -68,14 +69,14 @@ class Repository:
         """Find the repository that contains `start`. Its slow transfers stop when `is_cancelled` returns True.
 
         Raises NYL-PROJECT-MISSING if there is none, or NYL-GIT-UNAVAILABLE if Git is missing, is older than 2.31 or
-        still rejects the repository's ownership.
+        distrusts the repository's owner.
         """
         if not start.is_dir():
             raise _no_repository(start)
         gateway = replace(Gateway.from_environ(environ, calls), is_cancelled=is_cancelled)
         # If another user owns the checkout, as in a container job, Git rejects it. Exempt only this repository.
-        if root := _root_of_other_user(start):
-            gateway = gateway.with_config([("safe.directory", str(root))])
+        if root := _root_to_trust(start):
+            gateway = gateway.with_config([(_SAFE_DIRECTORY, str(root))])
         return cls(_query_layout(start, gateway), gateway, clock, on_wait)
 
     @classmethod
@@ -246,11 +247,19 @@ def _query_layout(start: Path, gateway: Gateway) -> _Layout:
 
 
 def _unusable(start: Path, result: GitResult) -> NylError:
-    if _repository_root(start) is None:
+    root = _repository_root(start.resolve())
+    if root is None:
         return _no_repository(start)
+    if _SAFE_DIRECTORY in result.stderr:  # Git names this setting in every language.
+        trust = shlex.join(["git", "config", "--global", "--add", _SAFE_DIRECTORY, str(root)])
+        return NylError(
+            Code.GIT_UNAVAILABLE,
+            f"The repository at {root} belongs to another user, whose scripts nyl would run with your credentials.",
+            f"if you trust its owner, run `{trust}`",
+        )
     return NylError(
         Code.GIT_UNAVAILABLE,
-        f"Git cannot use the repository at {_repository_root(start)}: {result.stderr}",
+        f"Git cannot use the repository at {root}: {result.stderr}",
         f"fix the error reported by `git -C {shlex.quote(str(start))} status`",
     )
 
@@ -263,12 +272,19 @@ def _no_repository(start: Path) -> NylError:
     )
 
 
-def _root_of_other_user(start: Path) -> Path | None:
+def _root_to_trust(start: Path) -> Path | None:
+    """Return the repository's root if Git would reject its owner, although the user has chosen to work in it."""
     root = _repository_root(start.resolve())
     if root is None:
         return None
-    owners = {path.lstat().st_uid for path in (root, root / ".git") if path.exists()}
-    return root if owners - {os.geteuid()} else None
+    marker = root / ".git" if (root / ".git").exists() else root / "HEAD"
+    creator = marker.lstat().st_uid
+    user = os.geteuid()
+    # Anyone can create a repository in a shared parent such as /tmp.
+    if creator not in (user, start.stat().st_uid):
+        return None
+    is_trusted_by_git = creator == user and root.lstat().st_uid == user
+    return None if is_trusted_by_git else root
 
 
 def _repository_root(start: Path) -> Path | None:

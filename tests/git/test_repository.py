@@ -1,5 +1,6 @@
 import errno
 import os
+import shlex
 from pathlib import Path
 from typing import NoReturn
 
@@ -79,18 +80,53 @@ def test_an_old_git_is_reported(scene: Scene, tmp_path: Path) -> None:
         scene.open(extra={"PATH": f"{old}:{SYSTEM_PATH}"})
 
 
-def test_a_repository_of_another_owner_is_trusted_for_this_process_only(scene: Scene) -> None:
+OTHER, THIRD = 12345, 12346
+as_root = pytest.mark.only_if(os.geteuid() == 0, reason="only root can give files away")
+
+
+def subdirectory(scene: Scene, *, root: int, git: int, own: int) -> Path:
+    """Return a new directory in the working tree, after setting the owners of the root, `.git` and that directory."""
+    directory = scene.work / "mine"
+    directory.mkdir()
+    for path, owner in ((scene.work, root), (scene.work / ".git", git), (directory, own)):
+        os.chown(path, owner, -1)
+    return directory
+
+
+@as_root
+@pytest.mark.parametrize(
+    "owners",
+    [
+        pytest.param({"root": OTHER, "git": OTHER, "own": OTHER}, id="a mounted checkout"),
+        pytest.param({"root": OTHER, "git": 0, "own": THIRD}, id="a clone in a mounted directory"),
+    ],
+)
+def test_a_container_jobs_checkout_is_trusted_for_this_process_only(scene: Scene, owners: dict[str, int]) -> None:
     before = Path(scene.environ["GIT_CONFIG_GLOBAL"]).read_bytes()
-    for each in (scene.work, scene.work / ".git"):
-        _give_away(each)
-    repository = scene.open()
+    repository = scene.open(subdirectory(scene, **owners))
     assert repository.resolve("HEAD") == scene.first
     assert Path(scene.environ["GIT_CONFIG_GLOBAL"]).read_bytes() == before
 
 
-def _give_away(directory: Path) -> None:
-    if os.geteuid() == 0:
-        os.chown(directory, 12345, 12345)
+@as_root
+@pytest.mark.parametrize("root", [0, OTHER])
+def test_another_users_repository_in_a_parent_needs_safe_directory(scene: Scene, root: int) -> None:
+    directory = subdirectory(scene, root=root, git=OTHER, own=0)
+    with pytest.raises(NylError, match="belongs to another user") as caught:
+        scene.open(directory)
+    _, command, _ = str(caught.value.diagnostic.fix).split("`")
+    scene.git(*shlex.split(command)[1:])
+    assert scene.open(directory).resolve("HEAD") == scene.first
+
+
+@as_root
+def test_a_bare_repository_that_another_user_put_into_a_shared_directory_is_rejected(scene: Scene) -> None:
+    os.chown(scene.origin, THIRD, -1)
+    os.chown(scene.origin / "HEAD", OTHER, -1)
+    with pytest.raises(NylError, match="belongs to another user"):
+        scene.open(scene.origin)
+    os.chown(scene.origin / "HEAD", THIRD, -1)
+    assert scene.open(scene.origin).git_dir == scene.origin
 
 
 def test_a_hooks_environment_does_not_mislead(scene: Scene, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
