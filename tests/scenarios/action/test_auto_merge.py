@@ -97,9 +97,15 @@ def test_a_loss_deploys_after_later_auto_merge_and_a_rebase(github, data):
 
 @pytest.mark.long
 @pytest.mark.parametrize("data", ["volume"], indirect=True)
-def test_the_job_warns_and_deploys_if_the_timeline_is_refused(github, data):
+def test_a_loss_waits_for_its_digest_if_the_timeline_is_refused(github, data):
     github.api.pulls[-1].enable_auto_merge(seconds_ago=600)
     github.api.fail(read_only(), "GET /repos/acme/shop/issues/1/timeline")
 
-    assert (github.merge(), data.exists()) == (True, False), github.log
+    assert (github.merge(), data.exists()) == (False, True), github.log
+
     assert "Could not look up how a pull request was merged" in github.log
+    comment = github.api.comments[-1].body
+    assert "nyl could not read whether a person merged it" in comment
+    [digest] = set(re.findall(rf"{data.unit}=sha256:\w+", comment))
+    assert github.dispatch("nyl-approve", environment="dev", digests=digest), github.log
+    assert not data.exists()
