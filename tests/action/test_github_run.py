@@ -7,6 +7,7 @@ import pytest
 
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.workflow_templates import Usage, render_workflows
+from nyl.report.markdown.shown_changes import read_shown
 from nyl.report.report_files import written_report
 from tests.github.events import pull_request, variables
 from tests.support.process.git_processes import GitRecorder
@@ -121,6 +122,39 @@ def comment_of(world: World, *environments: str, exits: int) -> str:
     selection = (f"--environment={name}" for name in environments)
     world.nyl("plan", "--preview", *selection, f"--report=markdown:{file}", exits=exits)
     return file.read_text()
+
+
+@pytest.mark.parametrize(
+    ("options", "is_own"),
+    [
+        ((), True),
+        (("--worktree",), False),
+        (("--source=HEAD",), False),
+        (("--teardown", "--unit=db"), False),
+    ],
+)
+def test_a_merge_approves_only_a_plan_that_was_compared_with_its_base(tmp_path, options, is_own):
+    world = World(tmp_path).environment(protectedRefs=["main", "refs/pull/*/merge"])
+    world.unit("app").unit("db", teardown=["true"]).initialise().reconcile()
+    opened(world, *trial_merge(world.remove("units/db.yaml")))
+    assert_shown_teardown(world, *options, is_own=is_own)
+
+
+def test_a_merge_approves_no_plan_of_the_base_itself(tmp_path):
+    world = World(tmp_path).environment().unit("app").unit("db", teardown=["true"]).initialise()
+    world.reconcile()
+    base = world.remove("units/db.yaml").commit()
+    opened(world, head="f" * 40, sha="e" * 40)
+    assert world.git("rev-parse", "HEAD") == base
+    assert_shown_teardown(world, is_own=False)
+
+
+def assert_shown_teardown(world: World, *options: str, is_own: bool) -> None:
+    file = world.tmp / "comment.md"
+    world.nyl("plan", "-e", "dev", *options, f"--report=markdown:{file}", exits=0 if "--teardown" in options else 2)
+    shown = read_shown(file.read_text()).environments["dev"]
+    assert (list(shown.units), shown.uncompared) == ((["db"], ()) if is_own else ([], ("db",)))
+    assert ("nyl could not compare `db` with `main`" in file.read_text()) is not is_own
 
 
 def test_the_plan_of_a_new_environment_has_a_fix_that_works_on_its_branch(tmp_path: Path) -> None:

@@ -96,7 +96,8 @@ def unknown_cause_alert(outcomes: Sequence[Outcome], base: str, *, qualified: bo
     if not names:
         return None
     text = f"> [!IMPORTANT]\n> nyl could not compare {enumerated(names, _MAX_LISTED)} with {base}, "
-    text += "so merging this pull request does not approve their teardowns, destructions or actions."
+    text += "so merging this pull request does not approve their teardowns, destructions or actions. "
+    text += "Those will wait for a separate approval."
     return _alert(text)
 
 

@@ -116,7 +116,7 @@ def _changing(name: str) -> UnitReport:
 
 def _plan(*units: UnitReport, **fields: object) -> Report:
     section = EnvironmentReport("production", units, source=SOURCE, tree=TREE)
-    return Report(ReportKind.PLAN, (replace(section, **fields),))  # type: ignore[arg-type]
+    return Report(ReportKind.PLAN, (replace(section, **fields),), is_compared=True)  # type: ignore[arg-type]
 
 
 def _unit(name: str, verdict: Action, **fields: object) -> UnitReport:

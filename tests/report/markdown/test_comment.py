@@ -42,7 +42,7 @@ THERE = MarkdownContext("a" * 40, "b" * 40, "https://github.com/o/r/actions/runs
 
 
 def plan(*units: UnitReport, **fields: object) -> Report:
-    return Report(ReportKind.PLAN, (section(*units, **{"run": None, **fields}),))
+    return Report(ReportKind.PLAN, (section(*units, **{"run": None, **fields}),), is_compared=True)
 
 
 def leaves(name: str) -> Leaving:
@@ -314,6 +314,7 @@ def hostile(text: str) -> Report:
             ),
         ),
         diagnostics=(warning(message=f"m{text}"),),
+        is_compared=True,
     )
 
 

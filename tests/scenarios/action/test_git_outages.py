@@ -1,5 +1,7 @@
 """A failed Git read neither deploys a withdrawn version nor lets a merge approve a waiting deletion."""
 
+import re
+
 import pytest
 
 from tests.support import tools
@@ -158,7 +160,7 @@ def test_a_waiting_deletion_still_waits_if_git_fails_after_the_pull_requests_pla
 
 @long
 @pytest.mark.parametrize("is_base_invalid", [False, True])
-def test_a_merge_approves_its_own_deletion_even_if_it_repairs_the_base(database, github, is_base_invalid):
+def test_a_merge_approves_its_own_deletion_unless_the_base_cannot_be_planned(database, github, is_base_invalid):
     if is_base_invalid:
         # `cache` exists, so `db` cannot have been renamed from it.
         database.unit("cache").commit()
@@ -169,6 +171,11 @@ def test_a_merge_approves_its_own_deletion_even_if_it_repairs_the_base(database,
     stacks.stack(stacks.module(database, "a", count=1), "db")
 
     assert github.propose(), github.log
-    assert github.merge(), github.log
+    assert ("nyl could not compare `db`" in github.api.comments[-1].body) is is_base_invalid
+    assert github.merge() is not is_base_invalid, github.log
 
+    if is_base_invalid:
+        assert len(stacks.resource_ids(database)) == 2
+        [digest] = set(re.findall(r"db=sha256:\w+", github.api.comments[-1].body))
+        assert github.dispatch("nyl-approve", environment="dev", digests=digest), github.log
     assert len(stacks.resource_ids(database)) == 1
