@@ -204,6 +204,8 @@ class ActionsRunner:
     def _uses(self, step: Mapping[str, Any], name: str, env: Mapping[str, str], scope: _Scope) -> StepRun:
         action = str(step["uses"]).partition("@")[0]
         inputs = _filled(step.get("with", {}), scope.contexts())
+        if action == "actions/upload-artifact" and not inputs.get("path"):  # The action requires this input.
+            return StepRun(step.get("id", ""), name, "failure", "failure")
         if action in self.stand_ins:
             return StepRun(step.get("id", ""), name, "success", "success", self.stand_ins[action](inputs))
         assert action in self.actions, f"no stand-in for {action}"

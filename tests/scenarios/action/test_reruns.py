@@ -1,0 +1,96 @@
+"""A person re-runs an old operation or promotion of the generated workflows."""
+
+import pytest
+
+from tests.scenarios.action.test_deploy_operation import deploy, live, release, start, summary
+from tests.support.actions.hosting import Hosting
+from tests.support.servers.git_host import serve_git_host
+from tests.support.worlds import pipeline
+
+
+@pytest.fixture
+def github(world):
+    with serve_git_host(world) as host:
+        yield Hosting(host)
+
+
+def operate(github, operation, unit):
+    return github.dispatch("nyl-operate", operation=operation, environment="dev", unit=unit, reason="Test")
+
+
+def assert_superseded(world, github, kept=0):
+    """Re-run the last form, which must stop without changing anything."""
+    refs, ran = world.refs(), world.ran()
+    assert not github.rerun(kept), github.log
+    assert "NYL-SOURCE-SUPERSEDED" in summary(github)
+    assert "start a new run of the workflow" in summary(github)
+    assert (world.refs(), world.ran()) == (refs, ran)
+
+
+def test_an_old_resume_keeps_a_new_hold_until_a_new_run(world, github):
+    start(world.environment().unit("app"))
+    world.nyl("hold", "-e", "dev", "--unit", "app", "--reason", "First incident")
+    assert operate(github, "resume", "app"), github.log
+    world.nyl("hold", "-e", "dev", "--unit", "app", "--reason", "Second incident")
+
+    assert_superseded(world, github)
+
+    assert operate(github, "resume", "app"), github.log
+    assert world.plan().verdicts() == {"app": "execute"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kept", [0, 1], ids=["all jobs", "the last job"])
+def test_an_old_teardown_keeps_the_recreated_unit(world, github, kept):
+    start(world.environment().unit("db", teardown=["true"]))
+    world.reconcile()
+    assert operate(github, "teardown", "db"), github.log
+    world.reconcile()
+
+    assert_superseded(world, github, kept)
+
+
+@pytest.mark.long
+def test_an_old_deploy_keeps_a_newer_release(world, github):
+    start(release(world.environment("production"), "v1"), "production")
+    world.reconcile("-e", "production")
+    assert deploy(github, release(world, "v2").commit()), github.log
+    release(world, "v3").commit()
+    world.reconcile("-e", "production")
+
+    assert not github.rerun()
+    assert ("NYL-SOURCE-SUPERSEDED" in summary(github), live(world), github.gates) == (True, "v3", [])
+
+
+@pytest.mark.long
+def test_a_failed_operation_can_be_retried_after_a_verification(world, github):
+    ready = world.tmp / "ready"
+    commit = start(
+        world.environment("production").unit("app", script=f"test -e {ready}", idempotent=True), "production"
+    )
+    assert not deploy(github, commit)
+    world.nyl("verify", "-e", "production", exits=None)
+    ready.touch()
+
+    assert github.rerun(), github.log
+    assert world.plan("-e", "production").verdicts("production") == {"app": "none"}
+
+
+@pytest.mark.long
+def test_a_promotion_finishes_its_own_version_until_another_one_follows(world, github):
+    ready = world.tmp / "ready"
+    pipeline.settled(world).nyl("init", "--github")
+    world.unit("gate", labels={"in": "staging"}, script=f"test -e {ready}", idempotent=True)
+    own = pipeline.release(world, "v2")
+    assert not github.dispatch("nyl-promote", path=pipeline.PATH)
+    pipeline.release(world, "v3")
+    ready.touch()
+
+    assert github.rerun(), github.log
+    assert pipeline.promoted(world) == (1, own, "app:v2")
+    world.report("status", "-e", "staging", exits=0)
+
+    pipeline.promote(world)
+    pipeline.release(world, "v4")
+    assert_superseded(world, github)
+    assert_superseded(world, github, kept=2)
