@@ -122,12 +122,16 @@ def test_expressions_in_runner_labels_are_left_for_github_to_evaluate(world: Wor
     )
 
 
-def test_a_second_project_gets_no_workflows_and_a_warning(world: World) -> None:
+@pytest.mark.parametrize("options", [(), ("--plan-only",)])
+def test_a_second_project_gets_no_workflows_and_an_error(world: World, options: tuple[str, ...]) -> None:
     world.nyl("init", "first", "--github", "--action", "acme/nyl@v1", cwd=world.root)
     (world.root / ".github/workflows/nyl-deploy.yml").unlink()
-    (warning,) = world.report("init", "second", "--github", cwd=world.root).diagnostics
-    assert "the project in first" in warning["message"]
+    refused = world.nyl("init", "second", "--github", *options, cwd=world.root, exits=1)
+    assert "the project in first" in refused.stderr
+    assert "pull requests" not in refused.stdout
     assert not (world.root / ".github/workflows/nyl-deploy.yml").exists()
+    world.nyl("init", "first", "--github", cwd=world.root)
+    assert (world.root / ".github/workflows/nyl-deploy.yml").exists()
 
 
 def test_a_misspelt_name_in_the_stages_is_reported(world: World) -> None:
