@@ -172,7 +172,7 @@ def test_a_failed_hook_fails_the_rollout_and_its_fix_needs_a_manual_sync(world, 
     world.group(syncPolicy=AUTOMATED | {"retry": {"limit": 1, "backoff": {"duration": "1s"}}})
     world.publication(attestations=HEALTHY).release("web", deployment()).deploy("web")
     world.release("web", deployment("web:2"), hook("PostSync", "broken")).commit()
-    assert f"Application argocd/{web} failed to sync" in warning(world.reconcile())
+    assert f"Application argocd/{web} failed to sync" in warning(world.reconcile(exits=3))
     assert (healthy(world), argocd.application(web)["status"]["health"]["status"]) == ("fail", "Healthy")
 
     world.release("web", deployment("web:2"), hook("PostSync")).commit()
@@ -191,11 +191,11 @@ def test_a_reverted_migration_and_a_kept_volume_pass_but_a_rejected_manifest_fai
     world.group(syncPolicy=AUTOMATED | {"retry": {"limit": 1, "backoff": {"duration": "1s"}}})
     world.publication(attestations=HEALTHY).release("web", deployment(), data).deploy("web")
 
-    def publish(*objects):
+    def publish(*objects, exits=0):
         world.release("web", *objects).commit()
-        return world.reconcile()
+        return world.reconcile(exits=exits)
 
-    assert "check Job hook" in warning(publish(deployment("web:2"), data, hook("PreSync", "broken")))
+    assert "check Job hook" in warning(publish(deployment("web:2"), data, hook("PreSync", "broken"), exits=3))
     publish(deployment(), data)
     assert healthy(world) == "pass"
 

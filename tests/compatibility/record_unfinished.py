@@ -82,6 +82,6 @@ def record_outdated_passes(world: World) -> None:
     world.unit("untested", dependsOn=["backend"], **test)
     failing = declare_environment(world, "failing")
     world.unit("red", labels=failing, script=PASS_SMOKE.replace("pass", "fail"), attestations=SMOKE, idempotent=True)
-    world.initialise("outdated", "failing").reconcile("-e", "outdated", "-e", "failing")
+    world.initialise("outdated", "failing").reconcile("-e", "outdated", "-e", "failing", exits=(0, 3))
     world.unit("store", labels=labels, writes={"host": "store-1"}, arguments=["larger"]).commit("Enlarge the store")
     world.reconcile("-e", "outdated")

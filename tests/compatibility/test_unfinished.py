@@ -103,9 +103,9 @@ def test_an_outdated_pass_is_tested_once_if_it_has_a_rerun_dependency(world: Wor
         assert world.report("get", "unit", unit, "-e", "outdated").json["attestations"]["smoke"]["result"] == result
 
 
-def test_a_failed_test_keeps_its_exit_code(world: World) -> None:
+def test_a_recorded_failed_test_fails_the_run_without_running_again(world: World) -> None:
     world.commit("Upgrade nyl")
 
-    assert deploy(world, "failing") == {"red": "current"}
-    world.nyl("status", "-e", "failing")
+    assert deploy(world, "failing", exits=3) == {"red": "current"}
+    world.nyl("status", "-e", "failing", exits=3)
     assert world.report("get", "unit", "red", "-e", "failing").json["attestations"]["smoke"]["result"] == "fail"

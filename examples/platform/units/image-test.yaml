@@ -1,4 +1,4 @@
-# Tests each new image. A failed test does not fail the run, but prevents the image's promotion.
+# Tests each new image. A failed test fails the run, and prevents the image's promotion.
 apiVersion: units.gitops.nyl/v1
 kind: Command
 metadata:

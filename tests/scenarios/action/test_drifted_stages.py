@@ -34,13 +34,13 @@ def github(world):
         yield Hosting(host)
 
 
-def deploy_and_drift(world, **settings):
+def deploy_and_drift(world, exits=0, **settings):
     """Deploy `dev` and `prod`, change the file that `db` watches in `dev`, and record that drift."""
     world.environment(**settings).environment("prod").nyl("init", "--github")
     world.initialise("dev", "prod")
     for name in ("dev", "prod"):
         (world.tmp / name).write_text("deployed")
-        world.reconcile("-e", name)
+        world.reconcile("-e", name, exits=exits)
     (world.tmp / "dev").write_text("manual")
     world.nyl("verify", "-e", "dev", exits=3)
 
@@ -155,7 +155,6 @@ def test_a_drifted_unit_whose_rerun_waits_fails_the_job(world, github):
 @pytest.mark.long
 def test_a_drifted_unit_whose_test_failed_fails_the_job(world, github):
     script = """echo '{"smoke": "fail"}' > "$NYL_ATTESTATIONS" """
-    deploy_and_drift(database(world, script=script, attestations=[{"name": "smoke"}]))
-    world.write("nyl.toml", "[orchestration]\nfail_on_failed_attestation = true\n")
+    deploy_and_drift(database(world, script=script, attestations=[{"name": "smoke"}]), exits=3)
     assert (merge(github), github.gates) == (False, ["dev"]), github.log
     assert "smoke" in github.api.comments[-1].body

@@ -11,7 +11,7 @@ def smoke(world, result):
 
 def test_a_failed_test_asks_for_a_new_commit(deployed):
     service(smoke(deployed, "fail"), "shop", dependsOn=[{"unit": "smoke", "attestations": ["smoke"]}]).commit()
-    fixes = [each["fix"] for each in up(deployed, exits=2).diagnostics]
+    fixes = [each["fix"] for each in up(deployed, exits=3).diagnostics]
     assert fixes == ["commit a corrected version, then run `nyl preview up pr-7`"] * 2
 
 

@@ -77,13 +77,13 @@ def test_a_consumer_waits_in_the_run_that_outdates_the_pass(world: World) -> Non
 
 def test_a_fail_remains_and_an_external_pass_can_be_recorded_again(world: World) -> None:
     declare_smoke(service(world), "fail", dependsOn=["deploy"], attestations=[{"name": "qa", "from": "external"}])
-    world.initialise().reconcile()
+    world.initialise().reconcile(exits=3)
     attest = ("attest", "-e", "dev", "--unit", "smoke", "--name", "qa", "--result", "pass")
     world.nyl(*attest)
     world.reconcile("--unit", "deploy", *REAPPLY)
     assert results(world) == {"smoke": "fail", "qa": "pending"}
     world.nyl(*attest)
-    world.reconcile()
+    world.reconcile(exits=3)
     assert results(world) == {"smoke": "fail", "qa": "pass"}
 
 

@@ -106,7 +106,6 @@ def timeout(shop):
 def smoke_test(shop):
     result = f"$(grep -q v1 '{shop.tmp}/web-prod' && echo pass || echo fail)"
     check = f"""printf '{{"smoke": "%s"}}' {result} > $NYL_ATTESTATIONS"""
-    shop.write("nyl.toml", "[orchestration]\nfail_on_failed_attestation = true\n")
     follows = [{"unit": "web", "rerun": True}]
     shop.unit("smoke", script=check, dependsOn=follows, idempotent=True, attestations=[{"name": "smoke"}]).release()
     shop.web("v2").release(exits=3)
@@ -159,7 +158,6 @@ def failing_apply(shop):
 def failing_test_of_a_module(shop):
     result = f"$(grep -q reports '{shop.tmp}/prod.tfstate' && echo fail || echo pass)"
     check = f"""printf '{{"smoke": "%s"}}' {result} > $NYL_ATTESTATIONS"""
-    shop.write("nyl.toml", "[orchestration]\nfail_on_failed_attestation = true\n")
     follows = [{"unit": "infra", "rerun": True}, "dns"]
     shop.unit("smoke", script=check, dependsOn=follows, idempotent=True, attestations=[{"name": "smoke"}]).release()
     shop.infra("orders", "reports").release(exits=3)

@@ -127,8 +127,9 @@ def test_the_fix_for_a_pending_or_failed_attestation_is_the_command_that_records
 def test_verify_is_not_suggested_for_a_script_without_a_verify_step(world):
     script = """echo '{"smoke": "fail"}' > "$NYL_ATTESTATIONS" """
     world.unit("smoke", labels={"in": "dev"}, script=script, attestations=[{"name": "smoke"}])
-    release(world, 1)
-    (failed,) = world.report("status", "-e", "dev").diagnostics
+    world.commit()
+    world.reconcile(exits=3)
+    (failed,) = world.report("status", "-e", "dev", exits=3).diagnostics
     for fix in (failed["fix"], refusal(world)["fix"]):
         assert ("--unit smoke --reapply" in fix, "nyl verify" in fix) == (True, False)
 
@@ -143,7 +144,7 @@ def roll_back_a_failed_test(world: World, depends_on: list) -> None:
     )
     good, bad = (world.unit("app", script=f"echo {result} > {live}").commit() for result in ("pass", "fail"))
     for commit in (bad, good):
-        world.reconcile("--source", commit)
+        world.reconcile("--source", commit, exits=(0, 3))
         world.nyl("verify", "-e", "dev", "--unit", "smoke", exits=(0, 3))
 
 

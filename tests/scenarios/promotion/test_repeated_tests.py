@@ -9,7 +9,7 @@ from tests.support.worlds.world import World
 pytestmark = pytest.mark.long
 
 DEV = {"in": "dev"}
-STRICT = "[orchestration]\nfail_on_failed_attestation = true\n"
+ADVISORY = "[orchestration]\nfail_on_failed_attestation = false\n"
 
 
 def declare_database(world: World, setting: str) -> World:
@@ -92,7 +92,7 @@ def test_a_unit_that_waits_for_a_test_names_the_command_that_repeats_it(world: W
 
 
 def test_a_failed_test_fails_every_run_until_a_distant_fix_passes(world: World) -> None:
-    service(world, "broken").write("nyl.toml", STRICT).initialise()
+    service(world, "broken").initialise()
     assert world.reconcile(exits=3).environment()["units"]["smoke"]["attestations"]["works"]["result"] == "fail"
     assert world.forget().reconcile(exits=3).codes == {"NYL-ATTESTATION-FAILED"}
     assert world.report("status", "-e", "dev", exits=3).codes == {"NYL-ATTESTATION-FAILED"}
@@ -105,8 +105,8 @@ def test_a_failed_test_fails_every_run_until_a_distant_fix_passes(world: World) 
     assert "unmetAttestations" not in world.plan(exits=0).environment()
 
 
-def test_a_failed_test_only_warns_without_the_setting_and_its_fix_repeats_it(world: World) -> None:
-    run = service(world, "broken", idempotent=False).initialise().reconcile()
+def test_a_failed_test_only_warns_if_the_setting_is_false_and_its_fix_repeats_it(world: World) -> None:
+    run = service(world, "broken", idempotent=False).write("nyl.toml", ADVISORY).initialise().reconcile()
     plan = world.plan(exits=0)
     assert run.codes == plan.codes == world.reconcile().codes == {"NYL-ATTESTATION-FAILED"}
     assert "unmetAttestations" not in plan.environment()
@@ -116,13 +116,13 @@ def test_a_failed_test_only_warns_without_the_setting_and_its_fix_repeats_it(wor
 
 
 def test_the_failed_test_of_a_held_unit_only_warns(world: World) -> None:
-    service(world, "broken").write("nyl.toml", STRICT).initialise().reconcile(exits=3)
+    service(world, "broken").initialise().reconcile(exits=3)
     world.nyl("hold", "-e", "dev", "--unit", "smoke", "--reason", "flaky")
     assert "NYL-ATTESTATION-FAILED" in world.reconcile(exits=2).codes
 
 
 def test_the_failed_test_of_a_unit_that_a_rollback_skips_only_warns(world: World) -> None:
-    older = service(world, forwardOnly=True).write("nyl.toml", STRICT).initialise().git("rev-parse", "HEAD")
+    older = service(world, forwardOnly=True).initialise().git("rev-parse", "HEAD")
     world.reconcile()
     service(world, "broken", forwardOnly=True, arguments=["v2"]).commit()
     world.reconcile(exits=3)

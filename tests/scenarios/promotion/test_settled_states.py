@@ -138,10 +138,10 @@ def test_a_renamed_and_moved_unit_keeps_its_attestations(world):
     world.remove("units/web.yaml")
     spec = {"files": ["scripts/web.sh"], "attestations": REVIEW, "movedFrom": "web"}
     world.write("units/site.yaml", command("site", ["./scripts/web.sh"], **spec)).commit()
-    world.reconcile()
+    world.reconcile(exits=3)
     world.environment(unitSelector={"matchLabels": {"tier": "none"}}).environment("test", attestations=["qa"])
     world.initialise("test").nyl("state", "move", "-e", "test", "--from-environment", "dev", "--unit", "site")
-    world.reconcile("-e", "test")
+    world.reconcile("-e", "test", exits=3)
     assert results(states(world, "test")[0]) == {"qa": "pending", "review": "fail"}
     world.nyl("state", "check", "-e", "dev")
 

@@ -64,15 +64,16 @@ def test_failed_status_writes_a_page_and_other_commands_do_not(world: World) -> 
 def test_a_failed_attestation_is_listed_once_with_commands_that_run(world: World, idempotent) -> None:
     script = """echo '{"smoke": "fail"}' > "$NYL_ATTESTATIONS" """
     world.environment().unit("web", script=script, attestations=[{"name": "smoke"}], idempotent=idempotent)
-    world.initialise().reconcile()
-    world.nyl("status", "--report", f"html:{world.tmp}/status.html")
+    world.initialise().reconcile(exits=3)
+    world.nyl("status", "--report", f"html:{world.tmp}/status.html", exits=3)
     commands = re.findall("<code>nyl ((?:verify|reconcile).*?)</code>", (world.tmp / "status.html").read_text())
     for command in commands:
-        world.nyl(*command.split())
+        world.nyl(*command.split(), exits=3)
     assert (len(commands), world.ran()) == (1, ["web", "web"])
 
 
-def test_a_failed_test_is_never_green(world: World) -> None:
+def test_a_failed_test_is_not_green_even_if_it_only_warns(world: World) -> None:
+    world.write("nyl.toml", "[orchestration]\nfail_on_failed_attestation = false\n")
     script = """echo '{"responds": "fail"}' > "$NYL_ATTESTATIONS" """
     labels = {"preview": "true"}
     world.environment().unit("web", labels=labels)

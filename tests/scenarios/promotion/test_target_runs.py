@@ -235,7 +235,7 @@ def test_a_promotion_is_applied_only_when_every_unit_has_run_and_passed(unpromot
     world.reconcile(*STAGING, "--approve", "check", exits=3)
     assert shown_result(world) == "failed"
     result.write_text("fail")
-    world.reconcile(*STAGING, "--approve", "check")
+    world.reconcile(*STAGING, "--approve", "check", exits=3)
     assert shown_result(world) == "failed"
     result.write_text("pass")
     world.reconcile(*STAGING, "--unit", "check", "--approve", "check", "--reapply", "--reason", "flaky")

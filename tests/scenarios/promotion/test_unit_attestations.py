@@ -54,9 +54,15 @@ def test_a_pass_frees_consumers_in_the_same_run_unless_they_need_an_external_res
     assert world.reconcile().verdicts()["announce"] == "executed"
 
 
+@pytest.mark.parametrize(("results", "code"), [({"smoke": "fail"}, 3), ({"smoke": "pass"}, 0), ({}, 0)], ids=str)
+def test_only_a_failed_test_fails_the_run_with_default_settings(world: World, results, code) -> None:
+    set_results(declare_web(world, SMOKE).write("nyl.toml", ""), **results).initialise()
+    assert world.reconcile(exits=code).verdicts() == {"web": "executed"}
+
+
 def test_a_fail_blocks_consumers_until_verify_records_a_pass(world: World) -> None:
     declare_web(world, SMOKE, LOAD).unit("dns", dependsOn=ATTESTED, fingerprint=["true"])
-    run = set_results(world, smoke="fail", load="pass").initialise().reconcile(exits=2)
+    run = set_results(world, smoke="fail", load="pass").initialise().reconcile(exits=3)
     assert run.verdicts() == {"web": "executed", "dns": "blocked"}
     assert "NYL-ATTESTATION-FAILING" in run.codes
     assert "NYL-ATTESTATION-FAILED" in world.report("verify", "-e", "dev", exits=3).codes
@@ -79,17 +85,17 @@ def test_declaring_executes_nothing_and_a_new_execution_resets_the_results(world
 
 def test_status_and_verify_show_results_in_every_format(world: World) -> None:
     declare_web(world, SMOKE, REVIEW).environment(attestations=["qa"])
-    set_results(world, smoke="fail").initialise().reconcile()
+    set_results(world, smoke="fail").initialise().reconcile(exits=3)
     data, markdown = world.tmp / "report.json", world.tmp / "report.md"
-    for command, code in (("status", 0), ("verify", 3)):
-        run = world.nyl(command, "-e", "dev", f"--report=json:{data}", f"--report=markdown:{markdown}", exits=code)
+    for command in ("status", "verify"):
+        run = world.nyl(command, "-e", "dev", f"--report=json:{data}", f"--report=markdown:{markdown}", exits=3)
         assert "smoke: fail, review: pending" in run.stdout
         assert "qa: pending" in run.stdout
         assert "NYL-ATTESTATION-FAILED" in run.stderr
         assert "`nyl verify -e dev`" in run.stderr
         assert shown(json.loads(data.read_text())["environments"]["dev"]) == {"qa": "pending"}
         assert "| `dev/web` | `smoke` | **fail** |" in markdown.read_text()
-    assert "qa: pending; units: 1 fail, 1 pending" in world.nyl("status").stdout
+    assert "qa: pending; units: 1 fail, 1 pending" in world.nyl("status", exits=3).stdout
 
 
 def test_consumers_in_other_environments_wait_for_a_pass(world: World) -> None:

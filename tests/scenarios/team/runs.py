@@ -102,7 +102,7 @@ class Runs(Scheduler):
             self._check_reapply(run)
         elif run.state is State.FAILED:
             is_new_merge = run.event.name == "push" and run.attempt == 1
-            if is_new_merge and is_tip and not run.reviews:
+            if is_new_merge and is_tip and not run.reviews and not self._project.has_failed_test("dev"):
                 self._oracle.merge_failed(run.commit)
         elif is_tip or not any("SUPERSEDED" in job.text for job in run.jobs.values()):
             for name in sorted(self._shown_as_deployed(run)):
