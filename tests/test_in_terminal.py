@@ -14,7 +14,7 @@ SCRIPT = Path(__file__).parents[1] / "scripts/in-terminal"
 @pytest.mark.parametrize(("option", "code"), [("", 1), ("--yes", 0)])
 def test_a_question_fails_the_script_even_in_ci(tmp_path: Path, option: str, code: int) -> None:
     world = World(tmp_path)
-    world.write("nyl.toml", "[orchestration]\nconfirm = true\n").environment().unit("app", teardown=["true"])
+    world.environment().unit("app", teardown=["true"])
     world.initialise().reconcile()
     command = [SCRIPT, "sh", "-c", f"nyl teardown -e dev --all --reason test {option}"]
     environ = world.environ | {"CI": "true"}

@@ -1,4 +1,4 @@
-"""With `confirm`, a shell's foreground job asks on its terminal, wherever its output goes."""
+"""A shell's foreground job asks on its terminal, wherever its output goes."""
 
 import sys
 
@@ -16,7 +16,7 @@ SINGLE_KEYS = f"{sys.executable} -c 'import tty; tty.setcbreak(0)'"
 
 
 def deployed(world):
-    world.write("nyl.toml", "[orchestration]\nconfirm = true\n").environment()
+    world.environment()
     world.write("Makefile", "deploy:\n\t@$(NYL) teardown -e dev --all\n")
     world.unit("cache", teardown='touch "$HOME/deleted"', plan='echo "delete the cache"').initialise().reconcile()
     return world
@@ -80,7 +80,7 @@ def test_xargs_is_asked_if_it_reopens_the_terminal(world):
         f"CI=true {TEARDOWN} | tee ../log",
         f"{TEARDOWN} -o json | tee ../log",
         f"{TEARDOWN} --yes | tee ../log",
-        f": > nyl.toml; {TEARDOWN} | tee ../log",
+        f"echo orchestration.confirm = false > nyl.toml; {TEARDOWN} | tee ../log",
     ],
 )
 def test_an_unattended_job_is_not_asked(world, script):

@@ -148,7 +148,7 @@ def main(release: str, venv: Path) -> None:
 
 
 def record_new_settings(world: World, fixture: Path) -> None:
-    """Keep the `nyl.toml` of a new project, which sets `confirm`."""
+    """Keep the `nyl.toml` of a new project."""
     project = world.tmp / "new"
     world.nyl("init", "--empty", project)
     shutil.copy(project / "nyl.toml", fixture / "new-project.toml")

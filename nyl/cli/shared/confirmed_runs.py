@@ -1,4 +1,4 @@
-"""Ask before a reconcile or a teardown loses data, if `confirm` in nyl.toml enables that.
+"""Ask before a reconcile or a teardown loses data, unless nyl.toml has `confirm = false`.
 
 Suppose that a commit replaces a resource of the unit `database`. `reconcile_confirmed` then works in *passes*:
 

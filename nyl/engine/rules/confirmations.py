@@ -129,7 +129,7 @@ def _awaits_answer(row: UnitReport) -> bool:
         # `approval.when: destructive` also stops a script whose plan does not list its resources. That plan may contain
         # only updates, so the person is not asked, and the unit waits for --approve.
         return bool(row.destructions) or any(change.is_destructive for change in row.resources or ())
-    # With this cause, `confirm` in nyl.toml has stopped the plan in order to ask the person.
+    # With this cause, the pass has stopped the plan in order to ask the person.
     return row.cause is Cause.UNCONFIRMED
 
 

@@ -1,4 +1,4 @@
-"""With `confirm`, a terminal asks before a loss. Without it, and without a keyboard or in CI, no command asks."""
+"""A terminal asks before a loss. With `confirm = false`, without a keyboard or in CI, no command asks."""
 
 import json
 import re
@@ -16,8 +16,7 @@ from tests.support.worlds.trees import WEB
 from tests.support.worlds.world import World
 
 long = pytest.mark.long
-YES, NO = "y\n", "n\n"
-CONFIRM = "[orchestration]\nconfirm = true\n"
+YES, NO, END_OF_INPUT = "y\n", "n\n", "\x04"
 RECONCILE = "reconcile -e dev"
 DELETION = "terraform_data.a[1] will be destroyed"
 CLAIM = "---\n{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: uploads}}\n"
@@ -46,7 +45,7 @@ def reported(world):
 def shop(tmp_path):
     """`db` has two resources, and the next commit deletes one."""
     tools.tofu()
-    world = World(tmp_path).write("nyl.toml", CONFIRM).environment().unit("web")
+    world = World(tmp_path).environment().unit("web")
     stacks.stack(stacks.module(world, "a", count=2), "db").initialise().reconcile()
     return stacks.module(world.forget(), "a", count=1)
 
@@ -73,11 +72,21 @@ def test_a_deletion_is_shown_once_and_applied_only_after_yes(shop):
 
 
 @long
-@pytest.mark.parametrize("answer", ["\n", "\x04", "yep\n", interrupt])
+@pytest.mark.parametrize("answer", ["\n", END_OF_INPUT, "yep\n", interrupt])
 def test_any_other_answer_declines_and_leaves_no_lease(shop, answer):
     shop.commit()
     assert in_terminal(shop, RECONCILE, answer, exits=2).text.endswith("Reconcile declined: no unit ran.\n")
     assert (resources(shop), [ref for ref in shop.refs() if "lease" in ref]) == (2, [])
+
+
+def test_an_unanswered_rename_keeps_the_resource_until_the_printed_command_runs(shop):
+    before = stacks.resource_ids(shop, "a")
+    main = stacks.module(shop, "a", count=2).project / "stacks/a/main.tf"
+    shop.write("stacks/a/main.tf", main.read_text().replace('"terraform_data" "a"', '"terraform_data" "b"')).commit()
+    question, end = in_terminal(shop, RECONCILE, END_OF_INPUT, exits=2).parts
+    assert ("db: delete terraform_data.a[0]" in question, stacks.resource_ids(shop, "a")) == (True, before)
+    in_terminal(shop, re.search(r"run:\n  nyl (.*)", end)[1])
+    assert set(stacks.resource_ids(shop, "a")).isdisjoint(before)
 
 
 @long
@@ -294,8 +303,8 @@ def test_each_environment_lists_its_losses_under_one_question(shop):
 
 
 @long
-def test_a_project_without_the_setting_is_never_asked(shop):
-    shop.write("nyl.toml", "").unit("web", script="# v2", teardown=["true"])
+def test_a_project_whose_setting_is_false_is_never_asked(shop):
+    shop.write("nyl.toml", "[orchestration]\nconfirm = false\n").unit("web", script="# v2", teardown=["true"])
     shop.nyl("create", "environment", "staging")
     shop.remove("environments/staging.yaml")
     shop.nyl("init", "--github")
@@ -319,8 +328,7 @@ def cluster(tmp_path):
 
 def add_and_remove(world, manifest):
     before = (world.project / WEB).read_text()
-    settings = (world.project / "nyl.toml").read_text()
-    world.write("nyl.toml", settings + CONFIRM).write(WEB, before + manifest).commit()
+    world.write(WEB, before + manifest).commit()
     world.reconcile()
     world.write(WEB, before).commit()
 
@@ -356,7 +364,7 @@ def live(world):
 @pytest.fixture
 def site(tmp_path):
     """v2 is deployed, and also has a migration."""
-    world = World(tmp_path).write("nyl.toml", CONFIRM).environment(protectedRefs=["main", "hotfix"])
+    world = World(tmp_path).environment(protectedRefs=["main", "hotfix"])
     version(world.unit("migrate", forwardOnly=True), "v1")
     world.initialise().reconcile()
     version(world.unit("migrate", script="# v2", forwardOnly=True), "v2")
@@ -457,7 +465,7 @@ def test_another_fix_on_the_branch_replaces_a_hotfix_without_a_question(site):
 @long
 def test_a_promoted_environment_is_asked_unless_a_new_promotion_ends_its_rollback(tmp_path):
     tools.tofu()
-    world = World(tmp_path).write("nyl.toml", CONFIRM).environment("dev", unitSelector={"matchLabels": {"in": "dev"}})
+    world = World(tmp_path).environment("dev", unitSelector={"matchLabels": {"in": "dev"}})
     selector = {"matchLabels": {"env": "prod"}}
     world.environment("prod", unitSelector=selector, source={"fromPromotion": {"path": pipeline.PATH}})
     stacks.stack(pipeline.declare_path(world, to={"environment": "prod"}, values={}), "db", environment="prod")
@@ -487,7 +495,7 @@ def test_a_promoted_environment_is_asked_unless_a_new_promotion_ends_its_rollbac
 
 @pytest.fixture
 def cache(tmp_path):
-    world = World(tmp_path).write("nyl.toml", CONFIRM).environment()
+    world = World(tmp_path).environment()
     world.unit("cache", teardown=["touch", str(tmp_path / "deleted")]).initialise().reconcile()
     return world
 
@@ -551,7 +559,7 @@ def test_a_typo_in_a_teardown_is_reported_without_a_question(cache):
 @long
 def test_a_preview_is_never_asked(tmp_path):
     tools.tofu()
-    world = previews.template(World(tmp_path).write("nyl.toml", CONFIRM), unitSelector={"matchLabels": {"env": "dev"}})
+    world = previews.template(World(tmp_path), unitSelector={"matchLabels": {"env": "dev"}})
     stacks.stack(stacks.module(world, "a", count=2), "db", state="{{ environment.metadata.name }}").commit()
     previews.up(world)
     stacks.module(world, "a", count=1).commit()
