@@ -14,7 +14,8 @@ from collections.abc import Callable, Iterator, Sequence
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, UnitReport
 from nyl.engine.model.stops import Cause
-from nyl.engine.rules.lost_resources import lost_resources
+from nyl.engine.model.traits import loses_only_volumes
+from nyl.engine.rules.lost_resources import lost_resources, unlisted_losses
 from nyl.engine.rules.next_steps import approval_argument
 from nyl.engine.rules.volumes import VolumeGuard
 from nyl.project.units import TERRAFORM_KINDS
@@ -97,11 +98,11 @@ def _assumes_inputs(unit: UnitReport) -> bool:
 
 
 def _loses_resources(unit: UnitReport) -> bool:
-    """Return whether a plan deletes a Terraform resource, replaces one with data, or removes an unprotected volume."""
+    """Return whether a plan deletes a resource, replaces one with data, or removes an unprotected volume."""
     changes = unit.resources or ()
-    if unit.kind in TERRAFORM_KINDS:
-        return bool(lost_resources(changes))
-    return bool(VolumeGuard.UNPROTECTED.stopped(changes))
+    if loses_only_volumes(unit.kind):
+        return bool(VolumeGuard.UNPROTECTED.stopped(changes))
+    return bool(lost_resources(changes) or unlisted_losses(unit))
 
 
 def _approval_without_deletions(unit: UnitReport) -> str | None:
@@ -123,8 +124,8 @@ def _provisional_deletions(sections: Sequence[EnvironmentReport]) -> Iterator[st
     """Yield the units that --no-destroy is expected to stop, and whose plans have no digest to approve yet."""
     for section in sections:
         prefix = _unit_prefix(section, sections)
-        # --no-destroy always stops Terraform's deletions, and in a rollback also those of Kubernetes volumes.
-        guarded = (unit for unit in section.units if section.is_rollback or unit.kind in TERRAFORM_KINDS)
+        # --no-destroy always stops the loss of resources, and in a rollback also that of Kubernetes volumes.
+        guarded = (unit for unit in section.units if section.is_rollback or not loses_only_volumes(unit.kind))
         yield from (prefix + unit.unit for unit in guarded if unit.forecast and _loses_resources(unit))
 
 

@@ -353,7 +353,7 @@ class _Verifier:
             repair=self._drift_repair,
             policy=effective_policy(recorded.unit.rendered.approval, observed),
             repaired=repair_of(observed) is not None,  # manually, with `nyl exec`
-            has_plan=recorded.unit.reports_digest,
+            has_plan=recorded.unit.has_plan,
         )
 
 

@@ -17,7 +17,6 @@ from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules import claims as rules
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
-from nyl.units.driver import Capability
 
 if TYPE_CHECKING:
     from nyl.engine.resolution.resolver import Resolution, Resolver
@@ -68,5 +67,5 @@ def _needs_claim_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledg
 def _is_checked_later(unit: CheckedUnit, resolution: "Resolution", *, planning: bool) -> bool:
     """Return whether a unit's plan step or execution reports a conflict, which a warning would only repeat."""
     if planning:
-        return resolution.status in _PLANNED and Capability.PLAN in unit.driver.capabilities(unit.rendered.spec)
+        return resolution.status in _PLANNED and unit.has_plan
     return resolution.status is not DecisionStatus.CURRENT

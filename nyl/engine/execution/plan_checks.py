@@ -83,14 +83,17 @@ def apply_after_separate_plan(
     plan: Callable[[], PlanOutcome],
     apply: Callable[[], _Outcome],
     policies: "PolicyCheck | None" = None,
+    *,
+    driver_compares_digest: bool = True,
 ) -> _Outcome | Failed | AwaitingApproval:
     """Call `plan`, check the result, and then call `apply`, for a driver that does not submit its plan.
 
     The driver finds the checked plan's digest in `context.approved_digest`, and must stop if its change differs. If the
-    only limit is an approved digest, that comparison is enough, so `plan` is skipped.
+    only limit is an approved digest, that comparison is enough, so `plan` is skipped. A driver without the capability
+    `DIGEST` makes no such comparison, so nyl compares the approved digest with the result of `plan`.
     """
-    needs_more_than_digest = permission.needs_plan or policies is not None
-    if not needs_more_than_digest:
+    must_compare_digest = permission.approved_digest is not None and not driver_compares_digest
+    if not (permission.needs_plan or policies is not None or must_compare_digest):
         context.approved_digest = permission.approved_digest
         return apply()
     planned = plan()

@@ -14,9 +14,9 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.references import PromotionReference, Reference, Requirement
-from nyl.project.resources import UNITS
+from nyl.engine.model.traits import DriverTraits, traits_of
 from nyl.project.templating.units import Rendering
-from nyl.project.units import SCRIPT_KIND, TERRAFORM_KINDS, RenderedUnit, UnitAddress
+from nyl.project.units import SCRIPT_KIND, RenderedUnit, UnitAddress
 from nyl.units.admission import secret_keys
 from nyl.units.driver import Capability, Driver, RecoveryPolicy, ResolvedUnit
 from nyl.units.inputs import Inputs
@@ -68,8 +68,18 @@ class CheckedUnit(Struct, frozen=True):
         return self.rendered.kind == SCRIPT_KIND
 
     @property
+    def traits(self) -> DriverTraits:
+        """The traits of the unit's kind."""
+        return traits_of(self.rendered.api_version, self.rendered.kind)
+
+    @property
+    def has_plan(self) -> bool:
+        """Whether the driver can plan the unit. An approval of its execution can then have the plan's digest."""
+        return Capability.PLAN in self.driver.capabilities(self.rendered.spec)
+
+    @property
     def reports_digest(self) -> bool:
-        """Whether the driver reports change digests."""
+        """Whether the driver's execution submits its plan or compares it with the approved digest."""
         return Capability.DIGEST in self.driver.capabilities(self.rendered.spec)
 
     @property
@@ -103,7 +113,7 @@ def environment_dependencies(units: Iterable[CheckedUnit]) -> frozenset[str]:
 
 def is_terraform(unit: "RenderedUnit | UnitIdentity") -> bool:
     """Return whether a unit is of the kind Terraform or OpenTofu."""
-    return unit.api_version == UNITS and unit.kind in TERRAFORM_KINDS
+    return traits_of(unit.api_version, unit.kind).has_terraform_state
 
 
 def is_terragrunt(unit: RenderedUnit) -> bool:

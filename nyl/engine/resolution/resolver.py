@@ -645,7 +645,7 @@ class Resolver:
             policy=unit.rendered.approval,
             replanned=self.ledger.replanned.get(unit.name),  # a change digest other than the approved one
             repair=repair_of(observed),  # a `nyl exec` since the last execution
-            has_plan=unit.reports_digest,
+            has_plan=unit.has_plan,
         )
 
     def _with_retest(self, unit: CheckedUnit, resolution: Resolution, candidate: Candidate) -> Resolution:

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable
 
+from nyl.engine.model.results import UnitReport
+from nyl.engine.model.traits import loses_only_volumes
 from nyl.engine.rules.volumes import VolumeGuard
-from nyl.project.units import TERRAFORM_KINDS
-from nyl.units.outcomes import ResourceChange
+from nyl.units.outcomes import Planned, ResourceChange
 from nyl.units.terraform.replacements import DEFAULT_ROUTINE_TYPES, SCRIPT_TYPES, replaces, resource_type
 
 _STATELESS_TYPES = DEFAULT_ROUTINE_TYPES | SCRIPT_TYPES
@@ -12,15 +13,22 @@ _STATELESS_TYPES = DEFAULT_ROUTINE_TYPES | SCRIPT_TYPES
 
 
 def data_losses(kind: str, changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
-    """Return the changes of a unit that `nyl rollback` would stop at: Terraform's losses, or a tree's volumes."""
-    if kind in TERRAFORM_KINDS:
-        return lost_resources(changes)
-    return tuple(VolumeGuard.ALL.stopped(changes))
+    """Return the changes of a unit that `nyl rollback` would stop at: its lost resources, or a tree's volumes."""
+    if loses_only_volumes(kind):
+        return tuple(VolumeGuard.ALL.stopped(changes))
+    return lost_resources(changes)
 
 
 def lost_resources(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
-    """Return Terraform's deletions, and its replacements of resources that may contain data."""
+    """Return the deletions, and the replacements of resources that may contain data."""
     return tuple(change for change in changes if change.is_destructive and not replaces(change, _STATELESS_TYPES))
+
+
+def unlisted_losses(plan: Planned | UnitReport) -> tuple[str, ...]:
+    """Return the `destructions` of a plan that has no `resources`. None of them is known to be routine."""
+    if plan.resources is not None:
+        return ()
+    return plan.destructions or ()
 
 
 def suggested_routine_types(changes: Iterable[ResourceChange]) -> list[str]:

@@ -32,7 +32,7 @@ from nyl.engine.rules.ceilings import (
     differing_attributes,
     differing_pointers_by_address,
 )
-from nyl.engine.rules.lost_resources import lost_resources
+from nyl.engine.rules.lost_resources import lost_resources, unlisted_losses
 from nyl.engine.rules.permissions import Permission, outline_digest
 from nyl.engine.rules.volumes import VolumeGuard, loss_text
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange
@@ -141,7 +141,7 @@ def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator
     """Yield the stops for changes that can lose data. Only an approval with the plan's digest avoids them."""
     if volumes := permission.volumes.stopped(planned.resources or ()):
         yield Stop(permission.loss_cause, f"it would {loss_text(volumes)}", _APPROVAL_OF_PLAN)
-    lost = enumerated(lost_resources(planned.resources or ()))
+    lost = _describe_losses(planned)
     if not lost:
         return
     # If a --local run finds an unknown version of Terraform's state, a newer commit may have added the resource.
@@ -153,6 +153,12 @@ def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator
         is_rollback_or_confirm = permission.volumes is VolumeGuard.ALL
         why = "which can lose data" if is_rollback_or_confirm else "and the run has --no-destroy"
         yield Stop(permission.loss_cause, f"it would {lost}, {why}", _APPROVAL_OF_PLAN)
+
+
+def _describe_losses(planned: Planned) -> str:
+    if unlisted := unlisted_losses(planned):
+        return f"delete or replace {enumerated(unlisted)}"
+    return enumerated(lost_resources(planned.resources or ()))
 
 
 def plan_differs(digest: str) -> Stop:

@@ -91,7 +91,7 @@ class Candidate(Struct, frozen=True):
     review: ReviewDecision = ReviewDecision()
     """The effect of options such as --plan and --no-destroy: a `stop`, or a `limit` on what the unit may change."""
     has_plan: bool = False
-    """Whether its driver reports change digests."""
+    """Whether its driver can plan it."""
 
     @property
     def current(self) -> bool:

@@ -62,7 +62,7 @@ def _check(
     def reports_digest(unit: str) -> bool:
         if unit in leaving:
             return kinds.reports_digest(leaving[unit])
-        return prepared.units[unit].reports_digest
+        return prepared.units[unit].has_plan
 
     check_approvable(name, approvals, known, reports_digest)
 

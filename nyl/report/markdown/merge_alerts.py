@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from nyl.core.text import counted, enumerated
 from nyl.engine.model.results import Action, UnitReport
-from nyl.engine.rules.lost_resources import data_losses
+from nyl.engine.rules.lost_resources import data_losses, unlisted_losses
 from nyl.report.markdown.alarms import AlarmKind, alarm_kinds
 from nyl.report.markdown.approvals import needs_approval
 from nyl.report.markdown.budget import Block, Part, Rank
@@ -123,7 +123,7 @@ def _merge_approves_loss(unit: UnitReport) -> bool:
         return False
     pending_changes = unit.pending.resources if unit.pending else ()
     new_losses = set(data_losses(unit.kind, unit.resources or ())).difference(pending_changes)
-    return unit.verdict is Action.TEARDOWN or bool(new_losses)
+    return unit.verdict is Action.TEARDOWN or bool(new_losses or unlisted_losses(unit))
 
 
 def _alert(text: str) -> Block:

@@ -1,8 +1,12 @@
 """A driver that does not confirm its plan is limited through a separate plan and its digest."""
 
+from unittest.mock import Mock
+
+import pytest
+
 from nyl.engine.execution.plan_checks import apply_after_separate_plan
 from nyl.engine.rules.ceilings import Ceiling
-from nyl.engine.rules.permissions import Permission
+from nyl.engine.rules.permissions import Consent, Permission
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange, Succeeded
 from tests.units.building import Bench
 
@@ -30,6 +34,24 @@ def test_a_plan_outside_the_limit_is_reported(tmp_path):
 
 def test_a_plan_that_changes_after_its_check_is_not_applied(tmp_path):
     assert "changed after it was checked" in _apply(tmp_path, ResourceAction.UPDATE, "other").reason
+
+
+@pytest.mark.parametrize(
+    ("approved", "driver_compares", "plans", "outcome"),
+    [
+        ("fresh", False, 1, Succeeded),
+        ("older", False, 1, AwaitingApproval),
+        (None, False, 0, Succeeded),
+        ("older", True, 0, Succeeded),
+    ],
+)
+def test_nyl_compares_an_approved_digest_unless_the_driver_does(tmp_path, approved, driver_compares, plans, outcome):
+    plan = Mock(return_value=Planned("text", "fresh"))
+    permission = Permission(consents=(Consent("key", approved),))
+    result = apply_after_separate_plan(
+        permission, Bench(tmp_path).context, plan, Succeeded, driver_compares_digest=driver_compares
+    )
+    assert (plan.call_count, isinstance(result, outcome)) == (plans, True)
 
 
 def test_a_stop_masks_a_secret_in_the_name_of_a_differing_attribute(tmp_path):

@@ -9,6 +9,7 @@ from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.requests import ApprovalChoice, Confirmation, DeletionChoice, ReconcileRequest, Selection
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.model.traits import Losses
 from nyl.engine.rules.confirmations import (
     combined_report,
     confirmed_request,
@@ -68,7 +69,7 @@ def next_request(*rows, **options):
     },
 )
 def test_only_a_loss_waits_for_an_answer(change, is_terraform, cause):
-    permission = ReviewDecision().with_confirmation(is_terraform=is_terraform).limit
+    permission = ReviewDecision().with_confirmation(Losses.RESOURCES if is_terraform else Losses.VOLUMES).limit
     stop = check_change(Planned("", "digest", resources=(change,)), permission)
     assert (stop and stop.cause) is cause
 

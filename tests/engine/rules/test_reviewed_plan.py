@@ -448,3 +448,20 @@ def test_the_reviewed_inputs_cover_a_varying_plan_unless_its_text_was_required(f
 def test_a_plan_may_vary_if_its_values_or_its_approved_digest_differ(permission, may_vary):
     stop = check_change(Planned("", "new", None, _changes("replace")), permission)
     assert stop.plan_may_vary is may_vary
+
+
+@table(
+    "fields, waits",
+    {
+        "only destructions": ({"destructions": ("topic.a",)}, True),
+        "no destructions": ({"destructions": ()}, False),
+        "only text": ({}, False),
+        "a routine replacement": (
+            {"destructions": ("topic.a",), "resources": (ResourceChange("topic.a", ResourceAction.REPLACE, True),)},
+            False,
+        ),
+    },
+)
+def test_no_destroy_reads_destructions_only_if_a_plan_has_no_resources(fields, waits):
+    stop = check_change(Planned("text", "digest", **fields), NO_DESTROY)
+    assert (stop is not None) is waits

@@ -88,9 +88,7 @@ class Disk(TestDriver):
         planned = _change(unit)
         if stopped := context.confirm(lambda: planned) or _fault(unit):
             return stopped
-        _record(planned)
-        _file(unit).write_text(unit.spec["values"]["zone"])
-        return Succeeded(outputs={name: unit.spec["values"][name] for name in unit.outputs})
+        return _apply(unit, planned)
 
     @confirms
     def teardown(
@@ -120,9 +118,38 @@ class SnapshottedDisk(Disk):
     recall = complete
 
 
+class UncheckedDisk(Disk):
+    """A disk that can be planned, but whose execution neither submits its plan nor compares a digest."""
+
+    kind = "UncheckedDisk"
+
+    def capabilities(self, spec: Mapping[str, Any]) -> frozenset[Capability]:
+        return frozenset({Capability.PLAN})
+
+    def execute(self, unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
+        return _apply(unit, _change(unit))
+
+
+class UnlistedDisk(UncheckedDisk):
+    """A disk whose plan has `destructions` instead of `resources`."""
+
+    kind = "UnlistedDisk"
+
+    def plan(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:
+        planned = _change(unit)
+        destroyed = tuple(change.address for change in planned.resources or () if change.is_destructive)
+        return Planned(planned.text, planned.digest, destructions=destroyed)
+
+
 def drivers() -> tuple[Driver, ...]:
     """The entry point."""
-    return (Disk(), SnapshottedDisk())
+    return (Disk(), SnapshottedDisk(), UncheckedDisk(), UnlistedDisk())
+
+
+def _apply(unit: ResolvedUnit, planned: Planned) -> Succeeded:
+    _record(planned)
+    _file(unit).write_text(unit.spec["values"]["zone"])
+    return Succeeded(outputs={name: unit.spec["values"][name] for name in unit.outputs})
 
 
 def _file(unit: ResolvedUnit, suffix: str = "") -> Path:

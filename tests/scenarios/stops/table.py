@@ -108,8 +108,12 @@ def unseen_replacements(project: Project) -> None:
     nothing_shown(project.disk("cache").deploy().disk(zone="b").disk("cache", "b"))
 
 
+def cache_replaced(kind: str) -> Step:
+    return lambda project: project.disk("cache", kind=kind).deploy().disk("cache", "b", kind=kind).commit()
+
+
 def resource_removed(project: Project) -> None:
-    """--no-destroy applies only to Terraform's plans, so this disk is a resource that logs its deletion."""
+    """This disk is a Terraform resource that logs its deletion."""
     tofu()
     header = 'terraform {\n  backend "local" {}\n}\n'
     log = f"echo terraform_data.disk >> '{project.disks}/destroyed'"
@@ -321,6 +325,26 @@ ROWS = (
         agreeing=(),
         unit="stack",
         destroys=("terraform_data.disk",),
+    ),
+    Row(Cause.NO_DESTROY, replacing(), "driver", f"{RECONCILE} --no-destroy", (), is_quick=True),
+    Row(
+        Cause.NO_DESTROY,
+        cache_replaced("UncheckedDisk"),
+        "driver-without-digests",
+        command=f"{RECONCILE} --no-destroy",
+        agreeing=(),
+        unit="cache",
+        destroys=("cache",),
+    ),
+    Row(
+        Cause.NO_DESTROY,
+        cache_replaced("UnlistedDisk"),
+        "driver-without-resources",
+        command=f"{RECONCILE} --no-destroy",
+        agreeing=(),
+        in_workflows=False,
+        unit="cache",
+        destroys=("cache",),
     ),
     Row(
         Cause.OUTDATED_CLONE,
