@@ -88,7 +88,7 @@ def _destruction_options(sections: Sequence[EnvironmentReport], command: str) ->
 
 
 def _is_clone_outdated(sections: Sequence[EnvironmentReport]) -> bool:
-    """Return whether a --local plan destroys resources, and this clone may not know Terraform's current state."""
+    """Return whether a --local plan changes resources, and this clone may not know Terraform's current state."""
     return any(unit.cause is Cause.OUTDATED_CLONE for section in sections for unit in section.units)
 
 

@@ -646,6 +646,7 @@ class Resolver:
             replanned=self.ledger.replanned.get(unit.name),  # a change digest other than the approved one
             repair=repair_of(observed),  # a `nyl exec` since the last execution
             has_plan=unit.has_plan,
+            has_terraform_state=unit.traits.has_terraform_state,
         )
 
     def _with_retest(self, unit: CheckedUnit, resolution: Resolution, candidate: Candidate) -> Resolution:

@@ -138,21 +138,29 @@ def _describe_unseen(planned: Planned, permission: Permission) -> str:
 
 
 def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator[Stop]:
-    """Yield the stops for changes that can lose data. Only an approval with the plan's digest avoids them."""
+    """Yield the stops for changes that can lose data or a newer deployment. Only the plan's digest avoids them."""
     if volumes := permission.volumes.stopped(planned.resources or ()):
         yield Stop(permission.loss_cause, f"it would {loss_text(volumes)}", _APPROVAL_OF_PLAN)
-    lost = _describe_losses(planned)
-    if not lost:
-        return
-    # If a --local run finds an unknown version of Terraform's state, a newer commit may have added the resource.
-    if permission.known_states is not None and planned.state_version not in permission.known_states:
-        why = f"it would {lost}, and Terraform's state may have changed since this clone's last pull (--local)"
+    if doubtful := _describe_changes_to_unknown_state(planned, permission):
+        why = f"it would {doubtful}, and Terraform's state may have changed since this clone's last pull (--local)"
         yield Stop(Cause.OUTDATED_CLONE, why, _APPROVAL_OF_PLAN)
-    if permission.destruction_needs_digest:
+    if permission.destruction_needs_digest and (lost := _describe_losses(planned)):
         # Mention --no-destroy only if the user passed it. Only a rollback and `confirm` guard all volumes.
         is_rollback_or_confirm = permission.volumes is VolumeGuard.ALL
         why = "which can lose data" if is_rollback_or_confirm else "and the run has --no-destroy"
         yield Stop(permission.loss_cause, f"it would {lost}, {why}", _APPROVAL_OF_PLAN)
+
+
+def _describe_changes_to_unknown_state(planned: Planned, permission: Permission) -> str:
+    """Describe the changes with which a --local run may undo a deployment that its clone has not seen, or return ""."""
+    if permission.known_states is None or planned.state_version in permission.known_states:
+        return ""
+    losses = lost_resources(planned.resources or ())
+    # An empty state has no version, and shows that no one has deployed the unit.
+    if not permission.unknown_state_stops_all or not planned.state_version:
+        return enumerated(losses)
+    # Losses come first, because a long list is shortened.
+    return enumerated(dict.fromkeys((*losses, *(planned.resources or ()))))
 
 
 def _describe_losses(planned: Planned) -> str:

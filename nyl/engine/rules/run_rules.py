@@ -57,6 +57,8 @@ class RunRules(Struct, frozen=True):
     """The units that may repeat a test, as `smoke` does after `web` was deployed again. None means all."""
     planned: frozenset[str] | None = None
     """The units that `nyl plan --unit` selects. Unlike `only`, this does not prevent any drift repair."""
+    may_undo_deployments: bool = False
+    """Whether the run uses a local copy of nyl's state, which may be outdated, and has no --source."""
 
     @property
     def selected(self) -> frozenset[str] | None:
@@ -92,6 +94,7 @@ class Candidate(Struct, frozen=True):
     """The effect of options such as --plan and --no-destroy: a `stop`, or a `limit` on what the unit may change."""
     has_plan: bool = False
     """Whether its driver can plan it."""
+    has_terraform_state: bool = False
 
     @property
     def current(self) -> bool:
@@ -202,6 +205,12 @@ def _approval_requirement(candidate: Candidate, rules: RunRules, decision: Decis
         return approvals.approval_stop(Cause.REPAIRED, repair_approval_reason(candidate.repair))
     if candidate.policy is not None and not candidate.policy.destructive_only:
         return MANUAL_APPROVAL
+    # Only Terraform's state shows whether someone else has deployed a unit. Its plan is checked against that instead.
+    may_undo_deployment = rules.may_undo_deployments and not candidate.has_terraform_state
+    # An unchanged unit that is unsafe to repeat gets the stop below, which warns of the greater risk.
+    if may_undo_deployment and (candidate.safe or not candidate.current):
+        why = "it requires --approve in a --local run, because it could undo a deployment that this clone has not seen"
+        return approvals.approval_stop(Cause.LOCAL_RUN, why)
     if candidate.safe:
         return None
     # From here on, the unit is unsafe to repeat. If the run is --local, CI cannot see its result and could repeat it.

@@ -167,9 +167,42 @@ def test_an_outdated_clone_deploys_a_fix_once_it_has_the_missing_commit(shop):
         assert shop.paste(FIX).unit("db", "prod")["cause"] == "outdated-clone"
         assert shop.paste("nyl reconcile -e prod --local --approve db").unit("db", "prod")["cause"] == "outdated-clone"
         shop.git("bundle", "create", shop.tmp / "orders.bundle", "HEAD")
-        assert shop.paste(ADD_COMMIT).code == 0
+        (fix,) = (each["fix"] for each in shop.paste(ADD_COMMIT).diagnostics if each.get("unit") == "db")
+        assert shop.follow(fix).code == 0
     shop.publish()
     assert shop.after_next_merge() == ("v1", "large")
+
+
+@pytest.mark.long
+def test_an_outdated_clone_undoes_neither_an_update_nor_a_script(shop):
+    page = {"script": f"cat pages/* > '{shop.tmp}/site'", "idempotent": True, "files": ["pages/*", "scripts/site.sh"]}
+    shop.unit("site", **page).write("pages/home", "home\n").release()
+    shop.paste("git pull\n" + STATUS)
+    shop.write("stacks/a/main.tf", MODULE.replace("SIZE", "large")).write("pages/new", "new\n").release()
+    (shop.laptop / ORDERS).write_text('resource "terraform_data" "orders" {}\n')
+    (shop.laptop / "pages/home").write_text("edited\n")
+    shop.paste("git add .\ngit commit -m Fix")
+    deployed = stacks.tfstate(shop, "prod").read_text()
+    with shop.outage():
+        for command in ("plan", "reconcile"):
+            report = shop.paste(f"nyl {command} -e prod --local")
+            assert [report.unit(name, "prod")["cause"] for name in ("db", "site")] == ["outdated-clone", "local-run"]
+    assert (stacks.tfstate(shop, "prod").read_text(), (shop.tmp / "site").read_text()) == (deployed, "home\nnew\n")
+
+
+@pytest.mark.long
+def test_a_plan_predicts_that_a_script_waits_after_its_module(shop):
+    shop.unit("site", idempotent=True, dependsOn=["db"]).release()
+    shop.paste("git pull\n" + STATUS)
+    shop.enlarge()
+    with (shop.laptop / "scripts/site.sh").open("a") as script:
+        script.write("# fixed\n")
+    shop.paste("git commit -am Fix")
+    with shop.outage():
+        plan = shop.nyl("plan", "-e", "prod", "--local", cwd=shop.laptop, exits=2).stdout
+        report = shop.paste("nyl reconcile -e prod --local")
+    assert (report.unit("db", "prod")["result"], report.unit("site", "prod")["cause"]) == ("executed", "local-run")
+    assert "requires --approve in a --local run" in plan
 
 
 @pytest.mark.long

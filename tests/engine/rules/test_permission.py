@@ -40,6 +40,7 @@ STRICT = replace(MANUAL, policy=ApprovalPolicy(ApprovalBinding.PLAN, require_dig
 CHANGED = replace(PLAIN, decision=READY, keyed=False)
 AUTOMATIC = replace(CHANGED, replanned=DIGEST)
 WHEN_DESTRUCTIVE = replace(CHANGED, policy=ApprovalPolicy(destructive_only=True))
+OFFLINE = RunRules(local=True, may_undo_deployments=True)
 UNREVIEWED = replace(CHANGED, review=ReviewDecision("not in the plan"))
 
 
@@ -87,6 +88,12 @@ CASES: list[tuple[str, Candidate, RunRules, DecisionStatus, str]] = [
     ("changed, not safe", replace(UNSAFE, decision=READY, keyed=False), RunRules(), DecisionStatus.READY, "no receipt"),
     ("changed and forced", replace(PLAIN, decision=READY, keyed=False), FORCED, DecisionStatus.READY, "no receipt"),
     ("local and safe", replace(PLAIN, decision=READY), RunRules(local=True), DecisionStatus.READY, "no receipt"),
+    ("offline", CHANGED, OFFLINE, AWAITING, "could undo a deployment"),
+    ("offline, not safe", replace(CHANGED, safe=False), OFFLINE, AWAITING, "could undo a deployment"),
+    ("offline module", replace(CHANGED, has_terraform_state=True), OFFLINE, DecisionStatus.READY, "no receipt"),
+    ("offline, approved", CHANGED, replace(OFFLINE, approved=APPROVED.approved), DecisionStatus.READY, "no receipt"),
+    ("offline, forced", PLAIN, replace(FORCED, may_undo_deployments=True), AWAITING, "could undo a deployment"),
+    ("offline, forced, not safe", UNSAFE, replace(FORCED, may_undo_deployments=True), AWAITING, "not safe to run"),
     ("local, not safe", replace(UNSAFE, decision=READY), RunRules(local=True), AWAITING, "--local run"),
     (
         "local, approved",

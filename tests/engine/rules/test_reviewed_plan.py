@@ -465,3 +465,21 @@ def test_a_plan_may_vary_if_its_values_or_its_approved_digest_differ(permission,
 def test_no_destroy_reads_destructions_only_if_a_plan_has_no_resources(fields, waits):
     stop = check_change(Planned("text", "digest", **fields), NO_DESTROY)
     assert (stop is not None) is waits
+
+
+@table(
+    "version, action, digest, waits",
+    {
+        "an update": ("serial 6", "update", None, True),
+        "a creation": ("serial 6", "create", None, True),
+        "an approved update": ("serial 6", "update", "new", False),
+        "no resource changes": ("serial 6", None, None, False),
+        "the recorded state": ("serial 5", "update", None, False),
+        "an empty state": ("", "create", None, False),
+    },
+)
+def test_a_local_run_without_a_source_changes_no_resource_of_an_unknown_state(version, action, digest, waits):
+    permission = ReviewDecision().with_known_states(frozenset({"serial 5"}), stops_all=True).limit
+    planned = Planned("text", "new", resources=_changes(action), state_version=version)
+    stop = check_change(planned, approved(permission, digest))
+    assert (stop and stop.cause) is (Cause.OUTDATED_CLONE if waits else None)

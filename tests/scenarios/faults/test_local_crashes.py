@@ -64,7 +64,7 @@ def local(reconciled: World, forks: Forks) -> Local:
     """The reconciled pair, and a unit that a local run executed."""
     reconciled.unit("third", idempotent=True).commit()
     made = Local(reconciled, forks)
-    assert made.call("reconcile", "-e", "dev", "--local").code == 0
+    assert made.call("reconcile", "-e", "dev", "--local", "--approve", "third").code == 0
     reconciled.forget()
     return made
 
@@ -112,8 +112,8 @@ def test_a_reset_that_dies_anywhere_is_done_again(local: Local) -> None:
 def test_a_local_run_that_dies_anywhere_is_taken_over_locally(local: Local) -> None:
     local.world.unit("fourth", idempotent=True).commit()
     saved = save(local)
-    for point in local.deaths(saved, "reconcile", "-e", "dev", "--local"):
-        ended = local.call("reconcile", "-e", "dev", "--local", later=7200.0)
+    for point in local.deaths(saved, "reconcile", "-e", "dev", "--local", "--approve-all"):
+        ended = local.call("reconcile", "-e", "dev", "--local", "--approve-all", later=7200.0)
         assert ended.code == 0, (point, ended)
         assert set(local.local_refs()) == {"refs/heads/nyl/dev/desired", "refs/heads/nyl/dev/observed"}, point
         assert local.call("state", "publish", "-e", "dev").code == 0, point

@@ -65,7 +65,8 @@ def test_a_move_to_another_host_is_reported_until_the_tree_is_published_again(wo
 def test_an_offline_publication_says_that_it_needs_its_repository(world: PublicationWorld) -> None:
     world.image(OTHER).commit()
     world.origin.rename(world.origin.with_name("unavailable"))
-    report = world.reconcile("--local", "--approve-all", exits=3)
+    world.reconcile("--local", "--approve", "image", exits=2)
+    report = world.reconcile("--local", "--approve", "kubernetes", exits=3)
     (failure,) = (each for each in report.diagnostics if each["code"] == "NYL-UNIT-FAILED")
     assert "needs its Git repository, even with --local" in failure["message"]
     assert failure["fix"].startswith("wait until the publication's repository is available")

@@ -59,7 +59,9 @@ def test_an_incomplete_or_unreproducible_run_removes_settled(world, cause):
         world.nyl("hold", "-e", "dev", "--unit", "web")
     spec = {"failure": {"script": "exit 1"}, "approval": {"approval": "manual"}}.get(cause, {})
     world.unit("web", arguments=["2"], idempotent=True, **spec).unit("docs", idempotent=True).commit()
-    options = {"unselected": ["--unit", "docs"], "worktree": ["--worktree"], "local": ["--local"]}.get(cause, [])
+    options = {"unselected": ["--unit", "docs"], "worktree": ["--worktree"], "local": ["--local", "--approve-all"]}.get(
+        cause, []
+    )
     world.reconcile(*options, exits=(0, 2, 3))
     if cause == "local":
         world.nyl("state", "publish", "-e", "dev")

@@ -145,7 +145,7 @@ def test_local_work_is_published_from_a_shallow_clone(reconciled: World) -> None
     reconciled.unit("cache", idempotent=True).commit()
     clone = reconciled.clone("ci", "--depth=1")
     reconciled.plan(cwd=clone)
-    reconciled.reconcile("--local", cwd=clone)
+    reconciled.reconcile("--local", "--approve", "cache", cwd=clone)
     reconciled.nyl("state", "publish", "-e", "dev", cwd=clone)
     assert reconciled.stored("observed/units/cache.yaml")
 

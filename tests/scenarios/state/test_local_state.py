@@ -17,7 +17,7 @@ def offline(reconciled: World) -> World:
     reconciled.unit("third", idempotent=True).commit()
     reconciled.git("fetch", "-q")
     away = reconciled.origin.rename(reconciled.tmp / "away.git")
-    assert reconciled.reconcile("--local").verdicts()["third"] == "executed"
+    assert reconciled.reconcile("--local", "--approve-all").verdicts()["third"] == "executed"
     away.rename(reconciled.origin)
     return reconciled
 
@@ -44,8 +44,8 @@ def test_a_local_run_needs_no_remote_and_does_not_change_it(reconciled: World) -
     reconciled.unit("third", idempotent=True).commit()
     before = reconciled.refs()
     away = reconciled.origin.rename(reconciled.tmp / "away.git")
-    assert reconciled.plan("--local").verdicts()["third"] == "execute"
-    assert reconciled.reconcile("--local").verdicts()["third"] == "executed"
+    assert reconciled.plan("--local", exits=2).verdicts()["third"] == "await-approval"
+    assert reconciled.reconcile("--local", "--approve-all").verdicts()["third"] == "executed"
     assert reconciled.reconcile("--local").verdicts()["third"] == "current"
     reconciled.report("status", "-e", "dev", "--local")
     reconciled.nyl("history", "-e", "dev", "--local")
@@ -57,7 +57,7 @@ def test_a_local_run_needs_no_remote_and_does_not_change_it(reconciled: World) -
 
 def test_planning_locally_writes_nothing(reconciled: World) -> None:
     reconciled.unit("third", idempotent=True).commit()
-    reconciled.plan("--local")
+    reconciled.plan("--local", exits=2)
     assert local_refs(reconciled) == set()
 
 
@@ -98,7 +98,7 @@ def test_published_work_is_everybodys(offline: World) -> None:
 
 def test_work_on_an_unpushed_commit_is_published_with_a_warning(offline: World) -> None:
     offline.unit("fourth", idempotent=True).commit(push=False)
-    offline.reconcile("--local")
+    offline.reconcile("--local", "--approve-all")
     fixes = {each["code"]: each["fix"] for each in offline.report("state", "publish", "-e", "dev").diagnostics}
     assert "then merge" in fixes["NYL-SOURCE-UNREACHABLE"]
 
@@ -121,7 +121,7 @@ def test_a_branch_that_was_only_read_has_no_unpublished_work(reconciled: World) 
     reconciled.unit("third", idempotent=True).commit()
     assert reconciled.reconcile().verdicts()["third"] == "executed"
     reconciled.unit("fourth", idempotent=True).commit()
-    assert reconciled.reconcile("--local").verdicts() == {
+    assert reconciled.reconcile("--local", "--approve-all").verdicts() == {
         "database": "current",
         "migrate": "current",
         "third": "current",
@@ -150,7 +150,7 @@ def test_a_branch_that_is_checked_out_is_not_moved(reconciled: World) -> None:
     assert reconciled.reconcile().verdicts()["third"] == "executed"
     assert reconciled.git("status", "--porcelain", cwd=looking) == ""
     reconciled.git("switch", "-q", "--detach", cwd=looking)
-    reconciled.reconcile("--local")
+    reconciled.reconcile("--local", "--approve-all")
 
 
 def test_linked_worktrees_share_the_local_copy(offline: World) -> None:
@@ -183,7 +183,7 @@ def test_leftovers_of_a_killed_local_run_stop_online_runs_too(reconciled: World)
 def test_results_of_a_cancelled_local_run_are_published_for_the_next_run(reconciled: World) -> None:
     gate = reconciled.tmp / "gate"
     reconciled.unit("slow", script=f"touch {gate}; exec sleep 60").unit("quick", idempotent=True).commit()
-    process = reconciled.start("reconcile", "-e", "dev", "--local", "--approve", "slow")
+    process = reconciled.start("reconcile", "-e", "dev", "--local", "--approve-all")
     while not gate.exists() or "quick" not in reconciled.ran():
         assert process.poll() is None
     process.send_signal(signal.SIGTERM)
@@ -235,7 +235,7 @@ def test_a_new_state_can_begin_locally(world: World) -> None:
     world.environment().unit("only", idempotent=True).commit()
     assert "NYL-STATE-MISSING" in world.reconcile("--local", exits=1).codes
     world.nyl("state", "init", "-e", "dev", "--local")
-    world.reconcile("--local")
+    world.reconcile("--local", "--approve-all")
     assert "NYL-STATE-UNPUBLISHED" in world.report("state", "init", "-e", "dev", exits=1).codes
     world.nyl("state", "publish", "-e", "dev")
     assert set(world.reconcile().verdicts().values()) == {"current"}
@@ -251,12 +251,12 @@ def test_environments_on_shared_refs_are_published_and_dropped_together(world: W
     for name in ("dev", "staging"):
         world.environment(name, state={**shared, "path": name})
     world.unit("only", idempotent=True).initialise("dev", "staging")
-    world.reconcile("-e", "dev", "-e", "staging", "--local")
+    world.reconcile("-e", "dev", "-e", "staging", "--local", "--approve-all")
     rejected = world.report("state", "reset", "-e", "dev", "--reason", "x", exits=1)
     assert "NYL-STATE-IN-USE" in rejected.codes
     assert "-e dev -e staging" in rejected.diagnostics[0]["fix"]
     world.nyl("state", "reset", "-e", "dev", "-e", "staging", "--reason", "only tried")
-    world.forget().reconcile("-e", "staging", "--local")
+    world.forget().reconcile("-e", "staging", "--local", "--approve-all")
     assert "NYL-STATE-UNPUBLISHED" in world.report("status", "-e", "dev", exits=1).codes
     world.nyl("state", "publish", "-e", "dev")
     assert set(world.reconcile("-e", "staging").verdicts("staging").values()) == {"current"}
@@ -270,7 +270,7 @@ def test_local_work_on_another_repository_outlives_the_cache(tmp_path: Path) -> 
     world.write("platform.yaml", declarations.resource("gitops.nyl/v1", "GitRepository", "platform", url))
     world.environment("dev", state={"repositoryRef": {"name": "platform"}}).unit("only", idempotent=True).initialise()
     away = elsewhere.rename(tmp_path / "away.git")
-    assert world.reconcile("--local").verdicts() == {"only": "executed"}
+    assert world.reconcile("--local", "--approve-all").verdicts() == {"only": "executed"}
     shutil.rmtree(world.root / ".nyl")
     assert world.reconcile("--local").verdicts() == {"only": "current"}
     away.rename(elsewhere)
@@ -293,12 +293,12 @@ def test_everything_that_writes_state_can_be_done_locally(reconciled: World) -> 
     reconciled.unit("cache", idempotent=True, teardown=step, verify=["sh", "-c", "exit 2"]).commit()
     before = reconciled.refs()
     away = reconciled.origin.rename(reconciled.tmp / "away.git")
-    reconciled.reconcile("--local")
+    reconciled.reconcile("--local", "--approve-all")
     reconciled.nyl("verify", "-e", "dev", "--local", exits=3)
     reconciled.nyl("hold", "-e", "dev", "--unit", "cache", "--local")
     assert reconciled.report("status", "-e", "dev", "--local", exits=2).verdicts()["cache"] == "held"
     reconciled.nyl("resume", "-e", "dev", "--unit", "cache", "--local")
-    assert reconciled.reconcile("--local").verdicts()["cache"] == "executed"
+    assert reconciled.reconcile("--local", "--approve-all").verdicts()["cache"] == "executed"
     reconciled.remove("units/cache.yaml").commit(push=False)
     assert reconciled.reconcile("--local", exits=2).verdicts()["cache"] == "pending-teardown"
     reconciled.nyl("teardown", "-e", "dev", "--unit", "cache", "--local")
@@ -324,6 +324,6 @@ def test_a_move_leaves_no_local_work_behind(offline: World) -> None:
 def test_local_commands_name_the_last_known_deployment(reconciled: World) -> None:
     deployed = reconciled.git("rev-parse", "HEAD")
     reconciled.unit("third", idempotent=True).commit()
-    for report in (reconciled.plan("--local"), reconciled.reconcile("--local")):
+    for report in (reconciled.plan("--local", exits=2), reconciled.reconcile("--local", "--approve", "third")):
         (warning,) = (each for each in report.diagnostics if each["code"] == "NYL-STATE-OFFLINE")
         assert deployed[:12] in warning["message"]

@@ -128,8 +128,18 @@ def resource_removed(project: Project) -> None:
 
 
 def resource_removed_in_outdated_clone(project: Project) -> None:
-    """Terraform's state has a later serial, as after an apply that this clone has not fetched."""
     resource_removed(project)
+    apply_elsewhere(project)
+
+
+def resource_added_in_outdated_clone(project: Project) -> None:
+    resource_removed(project)
+    stack(project, "stack", variables={"disks": 2}).commit()
+    apply_elsewhere(project)
+
+
+def apply_elsewhere(project: Project) -> None:
+    """Give Terraform's state a later serial, as after an apply that this clone has not fetched."""
     file = tfstate(project, "a")
     state = json.loads(file.read_text())
     file.write_text(json.dumps(state | {"serial": state["serial"] + 1}))
@@ -298,6 +308,7 @@ ROWS = (
     ),
     Row(Cause.PLAN_DIFFERS, replacing(approval="manual"), "", f"{RECONCILE} --approve {OTHER_DIGEST}", ()),
     Row(Cause.LOCAL_RUN, replacing(unsafe=True), "", f"{RECONCILE} --local", (f"{PLAN} --local",), in_workflows=False),
+    Row(Cause.LOCAL_RUN, replacing(), "safe", f"{RECONCILE} --local", (f"{PLAN} --local",), in_workflows=False),
     Row(Cause.UNSAFE_RERUN, lambda project: drifted(project, unsafe=True), workflow="nyl-reconcile"),
     Row(Cause.REPAIRED, repaired),
     Row(Cause.OUTSIDE_PLAN, changed_after_the_plan, "", f"{RECONCILE} --plan ../plan.json", ()),
@@ -354,6 +365,16 @@ ROWS = (
         in_workflows=False,
         unit="stack",
         destroys=("terraform_data.disk",),
+    ),
+    Row(
+        Cause.OUTDATED_CLONE,
+        resource_added_in_outdated_clone,
+        "no-deletion",
+        command=f"{RECONCILE} --local",
+        agreeing=(f"{PLAN} --local",),
+        in_workflows=False,
+        unit="stack",
+        destroys=(),
     ),
     Row(Cause.POLICY_WAIVER, checked_by("approval"), agreeing=(PLAN,)),
     Row(Cause.NEWER_COMMIT, behind_the_tip, "", f"{RECONCILE} --approve db", (PLAN,), in_workflows=False),
