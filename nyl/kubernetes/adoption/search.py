@@ -15,7 +15,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.diagnostics import Location, NylError
-from nyl.core.text import without_nuls
+from nyl.core.text import text_problem, without_nuls
 from nyl.kubernetes.adoption.applications import APPLICATION, APPLICATION_SET, NotConvertible, read_mapping
 from nyl.kubernetes.model.manifests import kind_of
 from nyl.kubernetes.model.yaml_reading import read_manifests
@@ -103,7 +103,8 @@ def _documents_in_file(
     try:
         documents = read_applications(data, path)
     except NylError as error:
-        yield ApplicationDocument({}, Location(path), NotConvertible(error.diagnostic.message, FROM_CLUSTER))
+        fix = f"save {path} as UTF-8" if text_problem(data) else FROM_CLUSTER
+        yield ApplicationDocument({}, Location(path), NotConvertible(error.diagnostic.message, fix))
         return
     for document in documents:
         if kustomization is not None and document.problem is None:

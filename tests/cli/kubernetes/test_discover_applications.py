@@ -189,7 +189,7 @@ def test_an_application_that_would_invalidate_the_project_is_skipped_alone(shop:
 
 def test_a_utf16_file_of_applications_is_skipped_with_the_cause(shop: World) -> None:
     (shop.project / "web.yaml").write_text(yaml.safe_dump(application(shop, "web", APP)), "utf-16")
-    assert "UTF-16" in shop.nyl("discover").stderr
+    assert "save web.yaml as UTF-8" in shop.nyl("discover").stderr
     assert "UTF-16" in shop.nyl("discover", "--applications", "web.yaml", exits=1).stderr
 
 
