@@ -49,6 +49,14 @@ def test_a_merge_stops_until_the_printed_fix_is_merged(world: World, github: Hos
     assert (github.merge(), world.ran()) == (True, ["app"]), github.log
 
 
+def test_a_pull_request_that_only_updates_the_action_fails(world: World, github: Hosting) -> None:
+    commit_workflows(world, "0.2.0")
+    world.write("README.md", "Shop")
+
+    assert not github.propose()
+    assert CODE in github.log
+
+
 def test_a_headerless_workflow_is_only_compared_without_force(world: World) -> None:
     commit_workflows(world, "0.1.0+4db1baa")
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from nyl.action.github_run import require_supported_workflow
-from nyl.core.diagnostics import Location, NylError
+from nyl.core.diagnostics import NylError
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.generated_files import without_header
 from nyl.project.scaffold.unsupported_workflows import check_supported
@@ -45,20 +45,30 @@ def rejected(files, edit):
 
 
 @pytest.mark.parametrize("edit", ["none", "crlf", "comment", "new pins"])
-@pytest.mark.parametrize(
-    ("release", "names"),
-    [
-        ("0.1.0+4db1baa", "approve operate plan reconcile verify"),
-        ("0.2.0", "approve deploy operate promote reconcile"),
-        ("0.7.0", ""),
-    ],
-)
-def test_an_old_workflow_is_rejected_if_it_lacks_a_guard(release, names, edit):
-    assert rejected(recorded(release), edit) == {f".github/workflows/nyl-{name}.yml" for name in names.split()}
+@pytest.mark.parametrize("release", ["0.1.0+4db1baa", "0.2.0", "0.10.0"])
+def test_all_old_workflows_are_rejected_if_one_lacks_a_guard(release, edit):
+    files = recorded(release)
+    assert rejected(files, edit) == files.keys()
+
+
+@pytest.mark.parametrize("edit", ["none", "crlf", "comment", "new pins"])
+def test_old_workflows_with_every_guard_run(edit):
+    assert rejected(recorded("0.7.0"), edit) == set()
+
+
+def test_a_rollback_with_its_range_runs_under_the_old_header():
+    files = {path: re.sub(rb"# Default pin.*\n", b"", text) for path, text in recorded("0.13.0").items()}
+    assert rejected(files, "none") == set()
+
+
+def test_a_leftover_old_workflow_does_not_stop_newer_ones():
+    plan = ".github/workflows/nyl-plan.yml"
+    assert rejected_at(recorded("0.13.0") | recorded("0.10.0"), plan) is None
 
 
 def test_a_header_with_the_old_pin_does_not_excuse_a_missing_pause():
-    assert len(rejected(recorded("0.7.0"), "no pause")) == 5
+    files = recorded("0.7.0")
+    assert rejected(files, "no pause") == files.keys()
 
 
 @pytest.mark.parametrize("edit", EDITS)
@@ -78,7 +88,7 @@ def test_a_workflow_without_a_header_is_the_users_own():
 def test_a_custom_workflow_is_rejected_only_if_it_calls_an_old_one():
     files = recorded("0.2.0")
     assert rejected_at(files | {CUSTOM: b"jobs: {a: {steps: []}}"}, CUSTOM) is None
-    assert rejected_at(files | {CUSTOM: f"jobs: {{a: {{uses: ./{DEPLOY}}}}}".encode()}, CUSTOM) == Location(DEPLOY, 1)
+    assert rejected_at(files | {CUSTOM: f"jobs: {{a: {{uses: ./{DEPLOY}}}}}".encode()}, CUSTOM).line == 1
 
 
 @pytest.mark.parametrize(("comment", "line"), [("the directory that contains nyl.toml", 2), ("ours", None)])
@@ -92,5 +102,5 @@ def test_the_workflow_is_read_from_its_commit(tmp_path):
     world.environ["GITHUB_WORKFLOW_SHA"] = world.commit(push=False)
     world.environ["GITHUB_WORKFLOW_REF"] = f"acme/shop/{DEPLOY}@refs/heads/main"
     world.remove(DEPLOY)
-    with pytest.raises(NylError, match="lacks safety checks"):
+    with pytest.raises(NylError, match="lack safety checks"):
         require_supported_workflow(workspace(world))
