@@ -136,7 +136,11 @@ def abandon(snapshot: StateSnapshot, units: Sequence[str], actor: Actor, reason:
     observed: dict[str, ObservedUnit] = {}
     for unit in started:
         observed[unit] = _as_uncertain(desired_by_unit[unit], snapshot.observed.get(unit), abandonment, actor.run)
-    warnings = tuple(_partly_destroyed_warning(snapshot.environment, unit) for unit in started)
+    removed = [unit for unit, desired in desired_by_unit.items() if lifecycle.was_removed_by_source(desired)]
+    warnings = (
+        *(_still_removed_warning(snapshot.environment, unit) for unit in removed),
+        *(_partly_destroyed_warning(snapshot.environment, unit) for unit in started),
+    )
     # A teardown that never started may still have a condition to clear. Earlier releases recorded one if the unit's
     # claim was refused.
     for unit in only_requested & snapshot.observed.keys():
@@ -238,6 +242,18 @@ def _as_uncertain(
 
 def _abandonment_reason(abandonment: AbandonedTeardown) -> str:
     return f"its resources may be partly destroyed; {abandonment.by} abandoned its teardown ({abandonment.reason})"
+
+
+def _still_removed_warning(environment: str, unit: str) -> Diagnostic:
+    return Diagnostic(
+        Code.TEARDOWN_PENDING,
+        f"a commit removed unit {unit} of {environment}; unless the source declares it again, the next reconcile with "
+        "--allow-teardown destroys it",
+        "to keep the unit, restore its declaration in source now, if you have not done so yet",
+        Severity.WARNING,
+        environment,
+        unit,
+    )
 
 
 def _partly_destroyed_warning(environment: str, unit: str) -> Diagnostic:

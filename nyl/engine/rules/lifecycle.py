@@ -200,6 +200,11 @@ def is_interrupted(document: DesiredUnit) -> bool:
     return document.deletion is not None and document.deletion.interrupted
 
 
+def was_removed_by_source(document: DesiredUnit) -> bool:
+    """Return whether a commit caused a unit's deletion. A later commit may have restored the unit."""
+    return document.deletion is not None and document.deletion.reason in _CAUSED_BY_SOURCE
+
+
 def is_cut_short(result: Checkpoint) -> bool:
     """Return whether a teardown with this last result counts as interrupted, if its run was cancelled or killed.
 
@@ -228,7 +233,7 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
     # `nyl teardown --all` records DECOMMISSION, and marks the declared units with `deletion.hold`.
     is_decommission_of_declared = deletion.reason is DeletionReason.DECOMMISSION and deletion.hold
     is_teardown_of_declared = deletion.reason is DeletionReason.REPLACE or is_decommission_of_declared
-    if deletion.reason in _CAUSED_BY_SOURCE:
+    if was_removed_by_source(document):
         # The commit's removal still stands, so the teardown is pending again.
         pending = replace(deletion, teardown=TeardownProgress.PENDING, requested=None, hold=False, interrupted=False)
         restored = replace(document, lifecycle=LifecycleState.DELETING, deletion=pending, hold=None)

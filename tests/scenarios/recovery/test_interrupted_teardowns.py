@@ -76,6 +76,21 @@ def test_the_printed_command_keeps_the_unit(deployed: World) -> None:
     assert (deployed.reconcile().verdicts(), deployed.ran()) == ({"db": "recovered"}, ["db"])
 
 
+@pytest.mark.parametrize("command", [TEARDOWN, ALLOWING])
+def test_a_removed_unit_must_be_restored_to_keep_it(deployed: World, command: tuple[str, ...]) -> None:
+    removal = deployed.remove("units/db.yaml").commit()
+    deployed.reconcile(exits=2)
+    call = cancelled(deployed, *command)
+    assert "first restore its declaration" in str(call.diagnostics)
+
+    deployed.git("revert", "--no-commit", removal)
+    deployed.commit()
+    assert "first restore" not in str(deployed.report("status", "-e", "dev", exits=2).diagnostics)
+    keep, _finish = commands_for_db(call)
+    assert "unless the source declares it again" in deployed.nyl(*keep).stderr
+    assert deployed.report(*ALLOWING).verdicts() == {"db": "recovered"}
+
+
 def test_a_retry_lets_the_next_job_finish_a_killed_teardown(deployed: World) -> None:
     deployed.remove("units/db.yaml").commit()
     kill(started(deployed, *ALLOWING))
