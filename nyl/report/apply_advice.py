@@ -19,6 +19,7 @@ from nyl.engine.rules.lost_resources import lost_resources, unlisted_losses
 from nyl.engine.rules.next_steps import approval_argument
 from nyl.engine.rules.volumes import VolumeGuard
 from nyl.project.units import TERRAFORM_KINDS
+from nyl.report.reasons import stays_current
 from nyl.report.terminal import one_line, wrapped
 
 _NO_DESTROY = "--no-destroy"
@@ -28,7 +29,7 @@ def apply_advice(sections: Sequence[EnvironmentReport], subcommand: str, line: s
     """Return the advice to run `line`, such as `nyl reconcile -e dev`, whose `subcommand` is "reconcile"."""
     destruction_options = list(_destruction_options(sections, subcommand))
     full_line = " ".join([line, *destruction_options])
-    full_approvals = list(_approvals(sections, approval_argument))
+    full_approvals = list(_approvals(sections, _needed_approval))
     if _NO_DESTROY not in destruction_options:
         return _single_command_advice(full_line, full_approvals)
     # --no-destroy is there to stop deletions that the plan does not show. It stops the shown ones too, so approve them.
@@ -105,11 +106,18 @@ def _loses_resources(unit: UnitReport) -> bool:
     return bool(lost_resources(changes) or unlisted_losses(unit))
 
 
+def _needed_approval(unit: UnitReport) -> str | None:
+    """Return the value of --approve that a unit needs now or, in a --local run, once its producers have run."""
+    if unit.is_approvable_early and unit.may_run and not stays_current(unit):
+        return unit.unit
+    return approval_argument(unit)
+
+
 def _approval_without_deletions(unit: UnitReport) -> str | None:
     """Return the value of --approve that a unit needs, unless the unit is torn down or loses resources."""
     if unit.verdict is Action.TEARDOWN or _loses_resources(unit):
         return None
-    return approval_argument(unit)
+    return _needed_approval(unit)
 
 
 def _deletion_approval(unit: UnitReport) -> str | None:

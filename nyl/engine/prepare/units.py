@@ -169,6 +169,15 @@ def recovery_policy(unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> Reco
     return call_driver_hook(unit.rendered, "the recovery policy", lambda: unit.driver.recovery(resolved_spec))
 
 
+def waits_only_offline(unit: CheckedUnit) -> bool:
+    """Return whether a changed unit needs `--approve UNIT` in a --local run only because it could undo a deployment."""
+    approval = unit.rendered.approval
+    always_needs_approval = approval is not None and not approval.destructive_only
+    if always_needs_approval or unit.traits.has_terraform_state:
+        return False
+    return recovery_policy(unit, unit.rendered.spec) is RecoveryPolicy.CONVERGE
+
+
 def needs_approval_to_rerun(unit: CheckedUnit) -> bool:
     """Return whether running a current unit again, as with --reapply, needs an approval."""
     # Only a unit with the recovery policy CONVERGE is known to be safe to run twice.

@@ -44,7 +44,7 @@ from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.model.unit_graph import dependents_of
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.spec_hooks import CompletionOf, unchanged_completion
-from nyl.engine.prepare.units import CheckedUnit, declared_inputs, recovery_policy
+from nyl.engine.prepare.units import CheckedUnit, declared_inputs, recovery_policy, waits_only_offline
 from nyl.engine.resolution.producers import (
     ProducerReceipt,
     Unavailable,
@@ -494,6 +494,8 @@ class Resolver:
         awaits_attestations = all(producer.awaits_attestation for producer in _unavailable(producers))
         cause = Cause.ATTESTATION if awaits_attestations else Cause.PRODUCER
         decision = decide_blocked(why_blocked, self.ledger.observed_of(unit.name), cause)
+        if decision.stop and self._rules.may_undo_deployments and waits_only_offline(unit):
+            decision = replace(decision, stop=replace(decision.stop, is_approvable_early=True))
         return Resolution(decision, producers=producers)
 
     # Forward-only units (step 3)

@@ -58,6 +58,11 @@ class Approvals(Struct, frozen=True):
         """Whether any approval was given."""
         return self.everything or bool(self.digests)
 
+    @property
+    def without_digest(self) -> frozenset[str]:
+        """The units that are approved by name only."""
+        return frozenset(unit for unit, digest in self.digests.items() if digest is None)
+
 
 def approvals_by_environment(
     arguments: Sequence[str], environments: Sequence[str], *, everything: bool = False, copied: str = ""

@@ -75,7 +75,9 @@ def _add_limits(reconcile: CommandLine, options: RunOptions, unit: str | None) -
         return reconcile
     # If the run had `--unit app --unit db`, the fix for `db` gets `--unit db`. A fix without a unit gets no option.
     if options.has_units:
-        return reconcile.with_options(unit=unit)
+        # A reconcile rejects the approval of a unit that it does not select.
+        approved = {value.partition("=")[0] for value in reconcile.values("approve")}
+        return reconcile.with_options(unit=unit and sorted({unit, *approved}))
     # If the run had --leaving, a command that approves or allows a teardown gets it too, so that it deploys nothing.
     # Any other reconcile is advised in order to create or update a unit, which --leaving would prevent.
     approves_or_allows_teardown = bool(reconcile.digests)  # Only such commands carry the digests of their plans.

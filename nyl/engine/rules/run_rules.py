@@ -59,11 +59,18 @@ class RunRules(Struct, frozen=True):
     """The units that `nyl plan --unit` selects. Unlike `only`, this does not prevent any drift repair."""
     may_undo_deployments: bool = False
     """Whether the run uses a local copy of nyl's state, which may be outdated, and has no --source."""
+    allowed_to_undo: frozenset[str] = frozenset()
+    """The units that --approve lists without a digest. `may_undo_deployments` does not stop them, with any inputs."""
 
     @property
     def selected(self) -> frozenset[str] | None:
         """The units that --unit selects for a run or a plan, or None for all."""
         return self.planned if self.only is None else self.only
+
+    def stops_offline(self, unit: str, *, has_terraform_state: bool) -> bool:
+        """Return whether a unit needs --approve because it could undo a deployment that this clone has not seen."""
+        # Only Terraform's state shows whether someone else has deployed a unit. Its plan is checked against that.
+        return self.may_undo_deployments and not has_terraform_state and unit not in self.allowed_to_undo
 
     def may_retest(self, unit: str) -> bool:
         """Return whether this run may repeat a unit's outdated test, with or without executing the unit."""
@@ -205,8 +212,7 @@ def _approval_requirement(candidate: Candidate, rules: RunRules, decision: Decis
         return approvals.approval_stop(Cause.REPAIRED, repair_approval_reason(candidate.repair))
     if candidate.policy is not None and not candidate.policy.destructive_only:
         return MANUAL_APPROVAL
-    # Only Terraform's state shows whether someone else has deployed a unit. Its plan is checked against that instead.
-    may_undo_deployment = rules.may_undo_deployments and not candidate.has_terraform_state
+    may_undo_deployment = rules.stops_offline(candidate.unit, has_terraform_state=candidate.has_terraform_state)
     # An unchanged unit that is unsafe to repeat gets the stop below, which warns of the greater risk.
     if may_undo_deployment and (candidate.safe or not candidate.current):
         why = "it requires --approve in a --local run, because it could undo a deployment that this clone has not seen"
