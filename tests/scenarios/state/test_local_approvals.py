@@ -48,3 +48,12 @@ def test_an_early_approval_lifts_no_other_stop(changed: World, spec: dict[str, A
     report = changed.reconcile("--local", *APPROVALS, exits=2)
     assert (changed.ran(), report.unit("c")["cause"]) == (["a", "b"], cause)
     assert "NYL-APPROVAL-INVALID" in report.codes
+
+
+def test_a_new_local_state_does_not_hide_a_deployment_from_another_clone(world: World) -> None:
+    world.environment().unit("a", idempotent=True).commit()
+    laptop = world.clone("laptop")
+    world.nyl("state", "init", "-e", "dev")
+    world.reconcile()
+    world.nyl("state", "init", "-e", "dev", "--local", cwd=laptop)
+    assert world.reconcile("--local", cwd=laptop, exits=2).unit("a")["cause"] == "local-run"
