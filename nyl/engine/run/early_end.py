@@ -152,6 +152,7 @@ def _cancelled_error(environment: str, continuation: CommandLine) -> NylError:
     fix = Sentence("run ", continuation, " to import its results")
     if continuation.name == "teardown":  # It would also destroy the remaining units.
         recover = command("recover", environment)
-        fix = Sentence("run ", recover, " to import its results; to continue the teardown, run ", continuation)
+        finish = Sentence("allow any retry that a warning requires, and run ", continuation)
+        fix = Sentence("run ", recover, " to import its results; to continue the teardown, ", finish)
     message = f"The run of {environment} was cancelled; the results of finished units are kept on its run ref."
     return NylError(Code.RUN_CANCELLED, message, fix, environment=environment)

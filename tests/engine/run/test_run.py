@@ -63,7 +63,8 @@ def test_a_cancelled_teardown_is_not_repeated_to_import_its_results() -> None:
     teardown = command("teardown", "dev", all=True)
     (reported,) = EarlyEnd("dev", RUN_REF, outcome(dispatched=["database"]), continuation=teardown).diagnostics
     assert reported.fix == (
-        "run `nyl recover -e dev` to import its results; to continue the teardown, run `nyl teardown -e dev --all`"
+        "run `nyl recover -e dev` to import its results; to continue the teardown, "
+        "allow any retry that a warning requires, and run `nyl teardown -e dev --all`"
     )
 
 

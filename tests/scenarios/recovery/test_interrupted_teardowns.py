@@ -103,6 +103,21 @@ def test_a_retry_lets_the_next_job_finish_a_killed_teardown(deployed: World) -> 
     assert deployed.reconcile().verdicts() == {"db": "removed"}
 
 
+def test_the_printed_steps_finish_a_teardown_that_is_not_idempotent(deployed: World) -> None:
+    deployed.unit("db", teardown=f"echo removing >> {deployed.log}; {Gate(deployed).script}").commit()
+    deployed.reconcile()
+    calls = [cancelled(deployed.forget(), *TEARDOWN), deployed.report("status", "-e", "dev", exits=4)]
+    (fix,) = {each["fix"] for call in calls for each in call.diagnostics if each["code"] == "NYL-TEARDOWN-PENDING"}
+    keep, retry, finish = (shlex.split(line)[1:] for line in fix.split("`")[1::2])
+    assert "--abandon-teardown" in keep
+
+    # A premature `nyl teardown` ends the interruption, but still needs the retry.
+    deployed.nyl(*finish, exits=4)
+    assert "waits for a retry" in deployed.nyl("status", "-e", "dev", exits=4).stderr
+    deployed.nyl(*retry)
+    assert deployed.report(*finish).verdicts() == {"db": "removed"}
+
+
 def test_the_next_job_continues_a_teardown_that_timed_out(world: World) -> None:
     teardown = {"command": Gate(world).close().script, "idempotent": True}
     world.environment().unit("db", teardown=teardown, timeout="3s").initialise().reconcile()
