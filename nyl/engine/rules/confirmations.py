@@ -12,7 +12,7 @@ A report has a *section* for each environment, and a section has a *row* for eac
 `nyl teardown` has no passes. It asks once, about the units for which `may_be_torn_down` is true.
 """
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Callable, Iterable, Mapping, Set
 
 from msgspec import Struct
 
@@ -52,7 +52,7 @@ class Question(Struct, frozen=True):
 def find_question(report: Report) -> Question | None:
     """Return the question that follows a pass, if there is one."""
     # Ask only if units merely wait. After a failure, another pass would also retry the failed unit.
-    if report.exit is not Exit.WAITING:
+    if _without_old_test_failures(report).exit is not Exit.WAITING:
         return None
     plans = {address: row for address, row in _rows(report).items() if _awaits_answer(row)}
     pauses = {}
@@ -104,8 +104,7 @@ def without_waiting_warnings(report: Report, question: Question) -> Report:
             return False
         return not question.replaces(diagnostic)
 
-    sections = (replace(each, diagnostics=tuple(filter(is_shown, each.diagnostics))) for each in report.environments)
-    return replace(report, environments=tuple(sections))
+    return _with_only(report, is_shown)
 
 
 def may_be_torn_down(row: UnitReport) -> bool:
@@ -117,6 +116,22 @@ def may_be_torn_down(row: UnitReport) -> bool:
         return False
     is_denied = any(result.fails(Enforcement.DENY) for result in row.policies)
     return not is_denied and row.cause not in (Cause.IN_USE, Cause.NEVER_SUCCEEDED)
+
+
+def _without_old_test_failures(report: Report) -> Report:
+    """Remove the failed tests of the units that the pass did not run. Another pass reports them, but runs none."""
+    current = {address for address, row in _rows(report).items() if row.verdict is Result.CURRENT}
+
+    def is_kept(diagnostic: Diagnostic) -> bool:
+        is_failed_test = diagnostic.code is Code.ATTESTATION_FAILED
+        return not (is_failed_test and (diagnostic.environment, diagnostic.unit) in current)
+
+    return _with_only(report, is_kept)
+
+
+def _with_only(report: Report, is_kept: Callable[[Diagnostic], bool]) -> Report:
+    sections = (replace(each, diagnostics=tuple(filter(is_kept, each.diagnostics))) for each in report.environments)
+    return replace(report, environments=tuple(sections))
 
 
 def _awaits_answer(row: UnitReport) -> bool:

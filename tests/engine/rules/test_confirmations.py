@@ -29,6 +29,7 @@ DELETION = ResourceChange("aws_db_instance.main", ResourceAction.DELETE)
 CLAIM = ResourceChange("PersistentVolumeClaim web/data", ResourceAction.DELETE, volume=Volume("pvc", "data"))
 PAUSE = Pause(EARLIER, "operator", NOW, removed_commit="v2", restored_commit="v1")
 PAUSED = Diagnostic(Code.ENVIRONMENT_PAUSED, "It was rolled back.", "", environment="dev")
+FAILED_TEST = Diagnostic(Code.ATTESTATION_FAILED, "It failed.", "", environment="dev", unit="web")
 REQUEST = ReconcileRequest(Selection(("dev",)), confirmation=Confirmation())
 
 
@@ -87,6 +88,8 @@ def test_only_a_loss_waits_for_an_answer(change, is_terraform, cause):
         "a policy to waive": (report(stopped(policies=failed_policy(Enforcement.APPROVAL))), False),
         "a policy that warns": (report(stopped(policies=failed_policy(Enforcement.WARN))), True),
         "a failure": (report(stopped(), row("web", Result.FAILED)), False),
+        "an old failed test": (report(stopped(), row("web", Result.CURRENT), diagnostics=(FAILED_TEST,)), True),
+        "a new failed test": (report(stopped(), row("web", Result.EXECUTED), diagnostics=(FAILED_TEST,)), False),
         "a pause that stopped the run": (report(pause=PAUSE, source="v3", diagnostics=(PAUSED,)), True),
         "a pause that remains": (
             report(row("web", Result.HELD), pause=PAUSE, diagnostics=(warning(Code.ENVIRONMENT_PAUSED),)),
