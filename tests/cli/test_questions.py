@@ -65,7 +65,9 @@ def test_a_background_job_asks_once_it_is_in_the_foreground(keyboard, capsys):
     keyboard.write(b"y\n")
     with patch("os.tcgetpgrp", side_effect=[os.getpgrp() + 1, os.getpgrp() + 1, os.getpgrp()]):
         assert confirm("Roll back prod?")
-    assert capsys.readouterr().out.endswith("is in the foreground.\nRoll back prod? [y/N] ")
+    assert capsys.readouterr().out.endswith(
+        "is in the foreground.\nTo continue without a question, run the command with --yes.\nRoll back prod? [y/N] "
+    )
 
 
 @pytest.mark.parametrize(
