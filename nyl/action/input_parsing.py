@@ -72,7 +72,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         unit=reader.text("unit"),
         id=reader.text("id"),
         from_environment=reader.text("from-environment"),
-        on_pause=reader.value("on-pause", OnPause, OnPause.WARN, _choices(OnPause)),
+        on_pause=reader.value("on-pause", OnPause, OnPause.STOP, _choices(OnPause)),
         compare_values=reader.value("compare-values", CompareValues, CompareValues.ALWAYS, _choices(CompareValues)),
     )
     _check_supported(inputs, reader.problems)
@@ -128,7 +128,7 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     command = inputs.command
     # `plan` supports an operation's inputs only if it plans one, as with `operation: teardown` and `unit: db`.
     operation_commands = (*OPERATION_COMMANDS, Command.PLAN) if inputs.operation_name else OPERATION_COMMANDS
-    on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
+    on_pause = "" if inputs.on_pause is OnPause.STOP else inputs.on_pause.value
     # Each row has an input, a value that is truthy if the input is set, and the commands that support it.
     for name, value, *supported in (
         ("allow-teardown", inputs.allow_teardown, Command.RECONCILE),
@@ -223,7 +223,7 @@ def _check_selection(inputs: ActionInputs, problems: Problems) -> None:
 
 
 def _check_single_environment(inputs: ActionInputs, problems: Problems) -> None:
-    if len(inputs.environments) == 1 and not (inputs.selectors or inputs.groups):
+    if inputs.has_single_environment:
         return
     command = inputs.command
     for subject, applies in (
@@ -233,7 +233,7 @@ def _check_single_environment(inputs: ActionInputs, problems: Problems) -> None:
         ("The input wait-for-runs", inputs.wait_for_runs),
         ("The input issue", inputs.issue),
         ("The input run-stages", inputs.run_stages),
-        ("The input on-pause", inputs.on_pause is not OnPause.WARN),
+        ("The input `on-pause: resume`", inputs.on_pause is OnPause.RESUME),
     ):
         if applies:
             fix = "set the `environment` input to one name, and remove `selector` and `group`"

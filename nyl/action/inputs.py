@@ -121,7 +121,7 @@ class ActionInputs:
     require_review: bool = False
     """Whether a reconcile may destroy only what a person has reviewed."""
     compare_values: CompareValues = CompareValues.ALWAYS
-    on_pause: OnPause = OnPause.WARN
+    on_pause: OnPause = OnPause.STOP
     approve_workflow: str = ""
     """The workflow that reports link to for approvals, such as `nyl-approve.yml`."""
     omitted_pipelines: str = ""
@@ -156,6 +156,11 @@ class ActionInputs:
     def deploys_chosen_version(self) -> bool:
         """Whether the step plans or applies a chosen version, with the operation `deploy` or `rollback`."""
         return self.operation_name == DEPLOY_OPERATION or self.is_rollback
+
+    @property
+    def has_single_environment(self) -> bool:
+        """Whether the step selects exactly one environment, by its name."""
+        return len(self.environments) == 1 and not (self.selectors or self.groups)
 
     @property
     def is_rollback(self) -> bool:

@@ -54,11 +54,11 @@ def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dic
         }
 
 
-def planned_section(inputs: ActionInputs) -> PlannedSection:
-    """Return the plan file's section for the step's only environment. Raises NYL-ACTION-INPUT."""
+def planned_section(inputs: ActionInputs, environment: str) -> PlannedSection:
+    """Return the plan file's section for an environment. Raises NYL-ACTION-INPUT."""
     with reading_plan_file(inputs):
         sections = json.loads(read_without_plan_texts(Path(inputs.plan_file)))["environments"]
-        return msgspec.convert(sections[inputs.environments[0]], PlannedSection)
+        return msgspec.convert(sections[environment], PlannedSection)
 
 
 def read_without_plan_texts(report_file: Path) -> bytes:

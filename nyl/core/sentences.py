@@ -93,8 +93,6 @@ class CommandLine(Struct, frozen=True):
     """Whether the command is suggested only for reading a plan, so that a workflow run's summary can replace it."""
     branch: str = ""
     """The release branch to start the workflow from, which may differ from the current run's branch."""
-    resumes: bool = False
-    """Whether the command ends a pause, for which a workflow needs an approval."""
 
     @property
     def environment(self) -> str:

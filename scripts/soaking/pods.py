@@ -85,9 +85,9 @@ class Trial(RolloutWorld):
         """Deploy a first version, without waiting for it through nyl."""
         self.release("web", workload).deploy("web")
 
-    def publish(self, *objects: Any, timeout: str = "5m") -> Result:
+    def publish(self, *objects: Any, timeout: str = "5m", options: Sequence[str] = ()) -> Result:
         self.publication(attestations=HEALTHY, timeout=timeout).release("web", *objects).commit()
-        return self.run("reconcile")
+        return self.run("reconcile", *options)
 
     def run(self, *arguments: str) -> Result:
         process = self.start_installed(*arguments, "-e", "dev", "-o", "json")
@@ -213,7 +213,7 @@ def migration(trial: Trial) -> None:
     trial.expect_failure(result, r"Job migrate \(container migrate exited with code 7")
     assert "failed to sync" in result.warning, result.warning
     trial.expect(trial.run("reconcile", "--source", previous), "pass")
-    trial.expect(trial.publish(update, hook("echo corrected")), "pass")
+    trial.expect(trial.publish(update, hook("echo corrected"), options=["--end-rollback"]), "pass")
 
 
 def failed_hook(trial: Trial) -> None:

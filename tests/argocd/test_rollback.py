@@ -37,5 +37,5 @@ def test_the_printed_steps_make_the_old_image_live_and_keep_the_volume(world, ar
     assert not argocd.get("configmaps", web, "settings")
 
     world.release("web", deployment("web:3"), claim("uploads")).commit()
-    world.reconcile()
+    world.reconcile("--end-rollback")
     assert live() == ("web:3", uid)

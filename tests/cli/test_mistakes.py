@@ -203,6 +203,14 @@ def test_an_option_of_another_command_is_not_treated_as_a_typo(line: str, hint: 
     assert diagnostic.fix == fix
 
 
+@pytest.mark.parametrize("line", ["reconcile --obey-pause", "reconcile --resume", "plan --planned-against v1"])
+def test_no_hidden_option_is_suggested(line: str) -> None:
+    with pytest.raises(click.UsageError) as caught:
+        _parse(line.split())
+    [diagnostic] = diagnose(caught.value, line.split())
+    assert not re.search("--resume-pause|It belongs to", diagnostic.message)
+
+
 def test_one_mistake_is_printed_once_with_its_environments(world: World) -> None:
     world.environment("dev").environment("prod")
     world.unit("db", env={"TOKEN": {"secret": "key"}}).unit("web", dependsOn=["cache"])

@@ -48,6 +48,12 @@ def test_the_end_of_the_input_declines_and_prints_the_command_with_yes(keyboard,
     assert (confirm("Roll back prod?"), capsys.readouterr().out.endswith(ADVICE)) == (False, True)
 
 
+def test_an_unanswered_question_prints_the_options_that_replace_it(keyboard, capsys):
+    keyboard.write(b"\x04")
+    confirm("Deploy despite the rollback?", ("--yes", "--end-rollback"))
+    assert capsys.readouterr().out.endswith(" --yes --end-rollback\n")
+
+
 @pytest.mark.parametrize("typed", [b"", b"y\x04"], ids=["silence", "unfinished line"])
 def test_no_answer_in_time_declines_and_prints_the_command_with_yes(keyboard, impatient, capsys, typed):
     keyboard.write(typed)

@@ -80,8 +80,10 @@ def test_a_reapply_uses_the_restored_commit(world: World, github: Hosting, pause
     assert reported_pause(world) == pause
 
 
-def test_a_reconcile_in_a_terminal_warns_and_ends_the_pause(world: World) -> None:
-    report = world.reconcile()
+def test_a_reconcile_ends_the_pause_only_with_the_option(world: World) -> None:
+    assert "NYL-ENVIRONMENT-PAUSED" in world.reconcile(exits=2).codes
+
+    report = world.reconcile("--end-rollback")
 
     assert "NYL-ENVIRONMENT-RESUMED" in {each["code"] for each in report.diagnostics}
     assert world.ran() == ["app", "v2"]

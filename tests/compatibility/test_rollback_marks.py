@@ -22,7 +22,7 @@ def test_a_rollback_with_source_stays_marked_after_the_fix(tmp_path: Path, relea
     assert marks(world, "dev") == [False, False, True]
 
     declare_app(world, "v3").commit()
-    world.reconcile()
+    world.reconcile("--end-rollback")
 
     assert marks(world, "dev") == [False, False, True, False]
 

@@ -21,6 +21,9 @@ from tests.support.worlds.world import World
 ROOT = Path(__file__).parents[2]
 since_0_13 = pytest.mark.parametrize("release", since("0.13.0"))
 
+REMOVED_HIDDEN_FLAGS = {"--obey-pause"}
+"""Only the Action passed these, and it always runs its own version of nyl."""
+
 
 @pytest.fixture(params=since("0.13.0"))
 def surface(request: pytest.FixtureRequest) -> dict[str, Any]:
@@ -33,7 +36,8 @@ def test_commands_and_flags_still_exist(surface: dict[str, Any]) -> None:
         for name in path.split()[1:]:
             command = command.get_command(click.Context(command), name)
             assert command is not None, path
-        assert set(flags.split()) <= {flag for each in command.params for flag in each.opts + each.secondary_opts}, path
+        existing = {flag for each in command.params for flag in each.opts + each.secondary_opts}
+        assert set(flags.split()) - REMOVED_HIDDEN_FLAGS <= existing, path
 
 
 def test_error_codes_still_exist(surface: dict[str, Any]) -> None:

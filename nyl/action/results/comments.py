@@ -194,18 +194,17 @@ def _print_approval_notice(url: str, environment: str, waiting: Sequence[Waiting
     write_out(f"{workflow_command('notice', text, title=Code.APPROVAL_MISSING.value)}\n")
 
 
-def with_resume_steps(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
-    """Explain how to end the pause of the step's only environment, and which change digests to approve with it."""
+def with_resume_steps(inputs: ActionInputs, step: StepReport, environment: str, process: Surroundings) -> StepReport:
+    """Explain how to end an environment's pause, and which change digests to approve with it."""
     from nyl.report.markdown.deploy_steps import resume_steps
 
-    [environment] = inputs.environments
     receives_promotions = bool(open_workspace(process).worktree.environments[environment].source.promotion_path)
     # The instructions suggest `nyl-approve`, which here would deploy the rolled-back promotion again. Omit them.
     if receives_promotions:
         return step
     units = list[WaitingUnit]()
     # A plan file without the pause was made before the rollback. Its digests are outdated, so they are left out.
-    if inputs.plan_file and planned_section(inputs).pause is not None:
+    if inputs.plan_file and planned_section(inputs, environment).pause is not None:
         units += paused_units(planned_units(inputs, with_plan_texts=True)[environment])
     instructions = resume_steps(environment, units, markdown_context(process.environ))
     return _with_instructions_and_plans(inputs, step, instructions, units, process)
@@ -222,9 +221,10 @@ def _with_instructions_and_plans(
     )
 
 
-def has_pause_alert(step: StepReport, severity: Severity) -> bool:
-    """Return whether the report has NYL-ENVIRONMENT-PAUSED with this severity."""
-    return any(each.code is Code.ENVIRONMENT_PAUSED and each.severity is severity for each in step.report.diagnostics)
+def paused_environments(step: StepReport, severity: Severity) -> list[str]:
+    """Return the environments for which the report has NYL-ENVIRONMENT-PAUSED with this severity."""
+    alerts = (each for each in step.report.diagnostics if each.code is Code.ENVIRONMENT_PAUSED)
+    return [each.environment for each in alerts if each.environment and each.severity is severity]
 
 
 def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document, process: Surroundings) -> StepReport:
@@ -248,7 +248,7 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     # a pause may keep the commit deployed: either the report announces a pause, or the reconcile is unfinished. An
     # unfinished rollback may have no pause yet, but the run that continues it starts one.
     is_unfinished_reconcile = not is_plan and document["exit"] != Exit.OK
-    may_pause = is_unfinished_reconcile or has_pause_alert(step, Severity.WARNING)
+    may_pause = is_unfinished_reconcile or bool(paused_environments(step, Severity.WARNING))
     closing_notes = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)
     # The second note asks to reject the waiting jobs that would deploy the bad release to later environments, because
     # a rollback does not stop them. It applies to any plan, and to a reconcile that is a rollback or reports a pause.

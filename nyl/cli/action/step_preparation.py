@@ -3,7 +3,7 @@
 For example, a `reconcile` step has `plan-file: plan.json` and `approve-plan: true`. `check_and_complete` does this:
 
 1. Fail if the step would deploy from the wrong branch, or before an earlier stage.
-2. Add the restrictions that the inputs `require-review` and `on-pause` request. This step has neither.
+2. Add the restrictions that the input `require-review` requests, and any consent to end a pause. This step has neither.
 3. Copy the change digests from `plan.json` to `inputs.approve`, so that the reconcile may apply those changes.
 
 The step then runs nyl in this process. That *nested command* reads further settings from `os.environ`.
@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from nyl.action.github_run import open_workspace
-from nyl.action.inputs import ActionInputs, Command, OnPause
+from nyl.action.inputs import ActionInputs, Command
 from nyl.action.plan_file import plan_approvals
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings
@@ -39,11 +39,11 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
         # If a reviewer approved the run, `with_review` sets `is_reviewed`. Otherwise, the reconcile may destroy only
         # what a person has seen, for example in a plan comment. `with_review` lists those changes in `shown.json`.
         inputs = with_review(inputs, directory / "shown.json", process)
-    if inputs.command is Command.RECONCILE and inputs.on_pause is not OnPause.WARN:
-        from nyl.cli.action.pauses import with_pause_limit
+    if inputs.command is Command.RECONCILE:
+        from nyl.cli.action.pauses import with_consents
 
         # If a rollback has paused the environment, the reconcile stops, unless a person has chosen to resume.
-        inputs = with_pause_limit(inputs, process)
+        inputs = with_consents(inputs, process)
     # A reviewer's approval also covers the plan file. Copy its digests last, because `with_review` treats the digests
     # in `inputs.approve` as entered by a person.
     if inputs.approve_plan or (inputs.is_reviewed and inputs.plan_file):

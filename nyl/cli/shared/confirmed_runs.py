@@ -116,9 +116,10 @@ def _ask(question: rules.Question, request: ReconcileRequest, finished: Finished
     # `targets` are the --report files, which are written only when the command ends.
     shown = replace(finished, report=report, targets=())
     losses = partial(questions.reconcile_losses, question, request)
+    unattended = ("--yes", "--end-rollback") if question.pauses else ("--yes",)
     with output_on_terminal():
         _present(shown, plans, view, partial(questions.stopped_plans, question), losses)
-        is_confirmed = confirm(f"\n{questions.reconcile_prompt(question)}")
+        is_confirmed = confirm(f"\n{questions.reconcile_prompt(question)}", unattended)
         if is_confirmed:
             view.write("\n")
     return is_confirmed

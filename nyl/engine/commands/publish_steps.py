@@ -81,9 +81,15 @@ class LocalRunImport(Struct, frozen=True):
         ]
 
     @property
+    def _may_meet_own_pause(self) -> bool:
+        """Whether importing these runs may pause the environment, and no one else's rollback has paused it."""
+        may_have_rolled_back = self.diverged.latest.pause is not None or stopped_using_source_option(self.runs)
+        return may_have_rolled_back and self.diverged.remote.pause is None
+
+    @property
     def all_reconciles(self) -> list[CommandLine]:
         """The reconciles to advise: one per --source commit and one for the other conflicts, or else a plain one."""
-        reconcile = command("reconcile", self.remote_store.refs.environment)
+        reconcile = command("reconcile", self.remote_store.refs.environment, end_rollback=self._may_meet_own_pause)
         with_source = self.reconciles_with_source
         if not with_source:
             return [reconcile]

@@ -1,8 +1,8 @@
 """Keep advice from undoing a rollback or a hotfix.
 
-Suppose that a person rolls prod back with `--source`, and an error then advises `nyl reconcile -e prod`. That would
-deploy the broken release again, so the fix starts with a caution. Its command does not get the restored commit, because
-that commit could delete the resource which the advice is about.
+Suppose that a person rolls prod back with `--source`, and an error then advises `nyl reconcile -e prod`. The pause
+stops that command, so the fix starts with a caution. The command does not get --end-rollback, which could deploy the
+broken release again, or the restored commit, which could delete the resource that the advice is about.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -45,7 +45,7 @@ class DeployedVersion(Struct, frozen=True):
         return Sentence(caution, "; ", fix, self._alternative(lines[0]))
 
     def caution(self, lines: Sequence[CommandLine]) -> str:
-        """Return the caution for these plain reconciles, or "" if they undo no rollback or hotfix."""
+        """Return the caution for these plain reconciles, or "" if they would undo no rollback or hotfix."""
         override = self.override
         environment = self.environment
         if override is None or not lines:
@@ -54,7 +54,7 @@ class DeployedVersion(Struct, frozen=True):
             # A later promotion has replaced the broken release, and is meant to end the pause.
             if self.promotion is not None and self.promotion.sequence > override.pause.promotion_sequence:
                 return ""
-            effect = f"undoes the rollback of {environment.name}"
+            effect = f"stops at the rollback of {environment.name}"
             step = source_step(environment.source)
         elif self._replaces_hotfix(override.source_commit, lines):
             effect = f"replaces commit {override.source_commit[:12]}, which was deployed with --source"
@@ -105,5 +105,6 @@ def source_deployments(fix: str, environment: str) -> list[CommandLine]:
 
 
 def deploys_source(line: CommandLine, environment: str) -> bool:
-    """Return whether a command is a plain reconcile of an environment: one without --source."""
-    return line.name == "reconcile" and environment in line.environments and not line.has("source")
+    """Return whether a command is a plain reconcile of an environment: one without --source or --end-rollback."""
+    is_deliberate = line.has("source") or line.has("end-rollback")
+    return line.name == "reconcile" and environment in line.environments and not is_deliberate

@@ -1,6 +1,6 @@
 """Word the warnings and errors about a rollback, and about the pause that it starts.
 
-After a rollback of `prod` from v2 to v1, the next merge's job stops with `paused_error`. Its fix, from `resume_step`,
+After a rollback of `prod` from v2 to v1, the next merge's job stops with `PausedRun`. Its fix, from `resume_step`,
 advises merging a fix or a revert. A *step* is such a sentence of advice.
 
 A `Sentence` is a `str` that remembers its parts, so that a report can reword them. A `Phrase` is a part with a default
@@ -9,7 +9,7 @@ text, which JSON uses. It may have another text `for_people`, and a third for a 
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import Phrase, Sentence, command
+from nyl.core.sentences import CommandLine, Phrase, Sentence, command
 from nyl.engine.rules.repeat_commands import rollback_range
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import Pause
@@ -18,22 +18,22 @@ from nyl.state.model.documents import Pause
 APPROVE_JOB = Phrase("approve it as that job's summary explains")
 RERUN_JOBS = Phrase("choose `Re-run all jobs`")
 
-_EFFECT_OF_PAUSE = (
-    "The generated workflows will not deploy it without an approval or a new promotion. `nyl reconcile` still will."
-)
 _APPROVAL_RESUMES = Phrase(
     "", in_workflow="Approving this deployment ends the rollback, so approve it only if it includes a fix or a revert. "
 )
 
 
-class UnconfirmedPause(NylError):
-    """Stops a reconcile that would deploy `commit` during a `pause`, until the person at the terminal agrees."""
+class PausedRun(NylError):
+    """Stops a reconcile that would deploy `commit` during a `pause`. `retry` is its command with --end-rollback."""
 
-    def __init__(self, environment: Environment, pause: Pause, commit: str) -> None:
+    def __init__(self, environment: Environment, pause: Pause, commit: str, retry: CommandLine) -> None:
         name = environment.name
-        rollback = _describe_rollback(name, pause)
-        message = f"{rollback} This run made no changes there, because it would undo the rollback."
-        super().__init__(Code.ENVIRONMENT_PAUSED, message, resume_step(environment), environment=name)
+        effect = "Its deployments are paused to keep that rollback, so this run made no changes there."
+        fix = resume_step(environment, retry)
+        if environment.source.promotion_path:
+            again = Sentence("; to deploy the version that was rolled back, run ", retry)
+            fix = Sentence(fix, Phrase(again, in_workflow=""))
+        super().__init__(Code.ENVIRONMENT_PAUSED, f"{_describe_rollback(name, pause)} {effect}", fix, environment=name)
         self.pause = pause
         self.commit = commit
 
@@ -41,18 +41,16 @@ class UnconfirmedPause(NylError):
 def pause_warning(environment: str, pause: Pause, fix: str, *, undoes_rollback: bool = False) -> Diagnostic:
     """Warn that an environment is paused. If a plan `undoes_rollback`, a workflow also cautions the plan's reviewer."""
     caution = _APPROVAL_RESUMES if undoes_rollback else ""
-    message = Sentence(caution, _describe_rollback(environment, pause), " ", _EFFECT_OF_PAUSE)
+    message = Sentence(caution, _describe_rollback(environment, pause), " Its deployments are paused.")
     return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment)
 
 
 def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
     """Build the warning of a plan that would start a pause."""
-    message = (
-        f"This plan rolls {environment.name} back from {pause.removed_commit[:12]}. "
-        "Applying its changes pauses the deployments of the generated workflows, but not `nyl reconcile`."
-    )
+    name = environment.name
+    message = f"This plan rolls {name} back from {pause.removed_commit[:12]}. Applying it pauses later deployments."
     fix = f"after the rollback, {source_step(environment.source)}"
-    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment.name)
+    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, name)
 
 
 def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = None) -> Diagnostic:
@@ -81,13 +79,6 @@ def _how_to_roll_back(environment: str, pause: Pause, deployed: str | None) -> P
     return Phrase(f" with {reconcile}", for_people=f" with {rollback}", in_workflow="")
 
 
-def paused_error(environment: Environment, pause: Pause) -> NylError:
-    """Build the error of a job that a pause stops."""
-    name = environment.name
-    message = f"{_describe_rollback(name, pause)} Automatic deployments are paused, so this run made no changes."
-    return NylError(Code.ENVIRONMENT_PAUSED, message, resume_step(environment), environment=name)
-
-
 def overtaken_error(environment: str, planned_against: str, deployed: str) -> NylError:
     """Build the error of a rollback that was approved too late, after another commit had been `deployed`."""
     return NylError(
@@ -108,11 +99,13 @@ def source_step(source: EnvironmentSource) -> str:
     return "merge a fix or a revert"
 
 
-def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
+def resume_step(environment: Environment, retry: CommandLine | None = None, *, is_plan: bool = False) -> str:
     """Return how to end a pause. For an environment that follows a branch, the step reads:
 
-    In a terminal:   merge a fix or a revert, then run `nyl reconcile -e prod`
+    In a terminal:   merge a fix or a revert, then run `nyl reconcile -e prod --end-rollback`
     In a workflow:   merge a fix or a revert; if its job stops, approve it as that job's summary explains
+
+    `retry` replaces that command.
     """
     step = source_step(environment.source)
     if environment.source.promotion_path:
@@ -120,9 +113,8 @@ def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
     approval = Sentence("; if its job stops, ", APPROVE_JOB)
     if is_plan:
         approval = Sentence(approval, "; a required reviewer who approves this deployment also ends the rollback")
-    # A plain `str` keeps reports from warning that the command undoes the rollback. After a fix, that would be wrong.
-    plain_text = str(command("reconcile", environment.name))
-    return Sentence(step, Phrase(f", then run {plain_text}", in_workflow=approval))
+    reconcile = retry or command("reconcile", environment.name, end_rollback=True)
+    return Sentence(step, Phrase(Sentence(", then run ", reconcile), in_workflow=approval))
 
 
 def _describe_rollback(environment: str, pause: Pause) -> str:

@@ -1,6 +1,6 @@
 """Build the commands that repeat or continue an environment's last reconcile, promotion or rollback.
 
-Suppose that `prod` was rolled back to commit A with --source. A plain reconcile would undo the rollback, so
+Suppose that `prod` was rolled back to commit A with --source. A plain reconcile would stop at the pause, so
 `continuing_command` returns `nyl reconcile -e prod --source A --no-destroy`. The functions read these parts of a state:
 
     pause.restored_commit   A, the commit to which the rollback returned

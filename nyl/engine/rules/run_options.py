@@ -31,6 +31,7 @@ class RunOptions(Struct, frozen=True):
     is_preview: bool = False
     """Whether the run deploys a preview."""
     no_destroy: bool = False
+    ends_rollback: bool = False
 
 
 def with_run_options(
@@ -64,7 +65,8 @@ def _adapt_command(environment: str, options: RunOptions, unit: str | None, line
     line = line.with_options(source=options.source and shlex.quote(options.source), worktree=options.worktree)
     if line.name == "plan":
         return line
-    return _add_limits(line.with_options(no_destroy=options.no_destroy), options, unit)
+    line = line.with_options(no_destroy=options.no_destroy, end_rollback=options.ends_rollback)
+    return _add_limits(line, options, unit)
 
 
 def _add_limits(reconcile: CommandLine, options: RunOptions, unit: str | None) -> CommandLine:

@@ -118,7 +118,7 @@ def unit_note(unit: UnitReport) -> str:
 
 
 def _with_caution(item: Item, section: EnvironmentReport) -> Item:
-    """If the fix suggests a plain reconcile, prepend any caution, such as "a plain reconcile undoes the rollback"."""
+    """If the fix suggests a plain reconcile, prepend any caution, such as "a plain reconcile stops at ..."."""
     if section.caution and lacks_caution(item.fix, section.environment):
         return replace(item, fix=Sentence(section.caution, "; ", item.fix))
     return item

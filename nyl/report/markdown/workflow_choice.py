@@ -120,8 +120,7 @@ class WorkflowChooser:
         if line.name == "rollback":
             return self._rollback(line, options)
         # A reconcile that ends a pause is meant to replace the rollback. A workflow does that only with an approval.
-        ends_pause = line.resumes
-        if ends_pause and approve_url(self.context):
+        if line.has("end-rollback") and approve_url(self.context):
             return self._approve(line)
         if self._deploys_to_another_stage(line, options):
             return self._operate_with_revision("deploy", line.values("source")[0], line)

@@ -27,4 +27,11 @@ def test_only_a_new_approval_of_a_plan_with_the_alert_resumes(facts, resumes, tm
     mode = OnPause.RESUME if "form" in facts else OnPause.STOP
     inputs = ActionInputs(Command.RECONCILE, ("dev",), plan_file=str(plan), on_pause=mode)
 
-    assert ("--resume-pause=7" in pauses.with_pause_limit(inputs, process=None).arguments) is resumes
+    assert ("--resume-pause=7" in pauses.with_consents(inputs, process=None).arguments) is resumes
+
+
+@pytest.mark.parametrize(("mode", "options"), [(OnPause.STOP, ()), (OnPause.WARN, ("--end-rollback",))])
+@pytest.mark.parametrize("selection", [{"environments": ("dev", "prod")}, {"selectors": ("tier=live",)}])
+def test_only_warn_ends_the_pauses_of_several_environments(mode, options, selection):
+    inputs = ActionInputs(Command.RECONCILE, plan_file="unread.json", on_pause=mode, is_reviewed=True, **selection)
+    assert pauses.with_consents(inputs, process=None).arguments == options

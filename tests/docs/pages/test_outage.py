@@ -47,12 +47,12 @@ class Shop(World):
     def add_orders(self):
         return self.write(ORDERS, 'resource "terraform_data" "orders" {}\n')
 
-    def release(self):
+    def release(self, *options):
         self.commit()
         if self.is_promoted:
             self.reconcile()
             self.nyl("promote", "release")
-        self.reconcile("-e", "prod")
+        self.reconcile("-e", "prod", *options)
         self.released = stacks.resource_ids(self, "prod")
 
     @contextmanager
@@ -122,7 +122,7 @@ def test_an_outdated_clone_rolls_back(shop, changes_db):
         assert shop.version() == "v1"
     shop.publish()
     assert shop.after_next_merge() == ("v1", "small")
-    shop.web("v3").release()
+    shop.web("v3").release("--end-rollback")
     assert shop.version() == "v3"
 
 

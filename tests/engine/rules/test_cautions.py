@@ -57,14 +57,14 @@ def test_a_repair_warns_if_it_replaces_a_hotfix(environment, commit, partial, op
 def test_only_a_plain_reconcile_gets_the_caution_of_a_rollback(part, has_caution):
     fix = deployed(FOLLOWING, ROLLBACK).safe_fix(Sentence(part))
     assert fix.endswith(str(part))
-    assert fix.startswith("a plain reconcile undoes the rollback of dev") is has_caution
+    assert fix.startswith("a plain reconcile stops at the rollback of dev") is has_caution
     assert lacks_caution(Sentence(part), "dev") is has_caution
     assert not lacks_caution(fix, "dev")
 
 
 def test_the_promotion_that_was_rolled_back_keeps_its_caution():
     version = deployed(PROMOTED, ROLLBACK, SimpleNamespace(sequence=1, rollback=False))
-    assert version.safe_fix(RECONCILE).startswith("a plain reconcile undoes the rollback of dev")
+    assert version.safe_fix(RECONCILE).startswith("a plain reconcile stops at the rollback of dev")
 
 
 @pytest.mark.parametrize(("is_rollback", "option"), [(False, ""), (True, " --no-destroy")])

@@ -136,9 +136,9 @@ def test_reapply_needs_no_earlier_stage_during_a_pause(world, github):
         world.reconcile("-e", name, "--source", good)
     assert (reapply(github), live(world)) == (True, "v1"), github.log
 
-    # Without `on-pause`, as in 0.6.0, the operation would run the branch.
+    # With `warn`, the operation would run the branch.
     workflow = world.root / ".github/workflows/nyl-operate.yml"
-    workflow.write_text(workflow.read_text().replace("on-pause: stop", ""))
+    workflow.write_text(workflow.read_text().replace("on-pause: stop", "on-pause: warn"))
     world.commit()
     assert not reapply(github)
     assert "dev has not deployed this commit" in github.log

@@ -261,6 +261,9 @@ class Simulation:
         if kind.startswith("kill-"):
             fault = f"{kind} {target}"
         before, clone = self.system.resources(name), self.system.checkout(job.checkout)
+        # The model has no pause, so the job after a `Revisit` acts as one with `on-pause: warn`.
+        if self.system.accepts("reconcile", "--end-rollback"):
+            options.append("--end-rollback")
         words = ("reconcile", "-e", name, "--allow-teardown", "--concurrency", "1", *options)
         result = self.system.nyl(clone, *words, environment=name, fault=fault)
         is_predictable = not fault and self._has_valid_plan(job)

@@ -139,10 +139,10 @@ def test_the_guides_list_limits_the_inputs_and_the_commit_is_not_one(shop: Shop)
 
 
 def test_latest_stops_neither_a_rollback_nor_the_fix(shop: Shop, engine: DockerEngine) -> None:
-    def release() -> str:
+    def release(*options: str) -> str:
         digest = shop.deploy("dev")
         engine.docker("system", "prune", "--all", "--force")
-        assert shop.deploy("prod") == digest == shop.registry.digest(shop.name, "latest")
+        assert shop.deploy("prod", *options) == digest == shop.registry.digest(shop.name, "latest")
         return digest
 
     shop.image(tags=["latest", NAME]).environment("prod").initialise("dev", "prod")
@@ -153,7 +153,7 @@ def test_latest_stops_neither_a_rollback_nor_the_fix(shop: Shop, engine: DockerE
     shop.release("v3")
     assert shop.deploy("prod", "--source", good) == first == shop.registry.digest(shop.name, "latest")
     shop.change("fix")
-    assert release() != first
+    assert release("--end-rollback") != first
 
 
 def test_the_guides_copy_keeps_the_digest_and_rolls_back(shop: Shop) -> None:

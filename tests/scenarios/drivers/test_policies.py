@@ -134,7 +134,7 @@ def test_a_rollback_and_a_teardown_are_checked_with_the_current_rules(dev, kind)
     assert results(dev.reconcile("--source", old, exits=3)) == [("security", "fail")]
     dev.remove("units").commit()
     assert "unit bucket cannot be torn down: policy security denied" in dev.plan(exits=3).stdout
-    assert dev.reconcile("--allow-teardown", exits=3).unit("bucket")["category"] == "policy"
+    assert dev.reconcile("--allow-teardown", "--end-rollback", exits=3).unit("bucket")["category"] == "policy"
     assert deployed_acl(dev) == "private"
 
 

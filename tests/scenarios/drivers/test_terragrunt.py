@@ -201,7 +201,7 @@ def test_a_rollback_applies_its_files_to_a_frozen_unit_and_a_deleted_directory_i
     world.reconcile("--source", "before")
     assert values(world, "db") == [":a"]
 
-    world.reconcile(exits=2)
+    world.reconcile("--end-rollback", exits=2)
     world.remove("units/dev/db.yaml").remove("dev/db/terragrunt.hcl").commit()
     world.reconcile("--allow-teardown")
     assert values(world, "db") == []

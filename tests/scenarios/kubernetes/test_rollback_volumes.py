@@ -120,6 +120,6 @@ def test_the_plan_offers_a_revert_that_keeps_the_volume(world):
     assert shown.index("annotate pvc uploads") < shown.index("merge a revert")
     world.nyl("rollback", "-e", "dev", "--yes", exits=2)
     world.image().commit()
-    assert "NYL-OBJECTS-REMOVED" not in world.reconcile().codes
+    assert "NYL-OBJECTS-REMOVED" not in world.reconcile("--end-rollback").codes
     assert IMAGE in world.published()
     assert world.published(CLAIM_FILE)

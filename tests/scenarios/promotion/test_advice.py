@@ -41,7 +41,7 @@ COMMANDS = (
 _PLAIN_RECONCILE = re.compile(r"nyl reconcile -e staging(?![^`<]*--source)")
 _WITHIN_ADVICE = re.compile(r'\n\n```sh\n|\n *"warnings": \[\n')
 """The newlines between a command and its caution, in a Markdown approval and in a promotion's JSON."""
-_CAUTION = re.compile("undoes the rollback|reconcile replaces commit|a fix or a revert, then run")
+_CAUTION = re.compile("stops at the rollback|reconcile replaces commit|a fix or a revert, then run")
 
 
 def release(world: World, version: str, *, fails: bool = False) -> World:

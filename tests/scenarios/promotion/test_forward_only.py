@@ -43,7 +43,7 @@ def test_a_rollback_to_before_the_field_skips_the_unit(world: World) -> None:
     world.git("checkout", "-q", first)
     assert KEPT in world.report("status", "-e", "dev").codes
     world.git("checkout", "-q", "main")
-    assert deploy(world) == ["build", "app"]
+    assert deploy(world, "--end-rollback") == ["build", "app"]
     assert deploy(world, "--source", first) == ["build", "app"]
     assert deploy(world, "--source", first, "--unit", "migrate", "--reapply", "--reason", "restored") == ["migrate"]
 
@@ -58,7 +58,7 @@ def test_the_receipt_survives_a_commit_without_the_unit(world: World, tears_down
     world.reconcile("--source", empty, "--allow-teardown")
     assert not dropped.exists()
     assert "migrate" not in deploy(world, "--source", first)
-    assert "migrate" not in deploy(world)
+    assert "migrate" not in deploy(world, "--end-rollback")
 
 
 def test_a_hotfix_skips_the_unit_unless_it_changes_it(world: World) -> None:
@@ -153,7 +153,7 @@ def test_a_rollback_passes_a_failed_migration_which_still_needs_recovery(world: 
     (kept,) = about_units(world.forget().reconcile("--source", first))
     assert (world.ran(), kept["code"], "--retry" in kept["fix"]) == (["app"], KEPT, True)
     commit(world, "v4", forwardOnly=True)
-    assert deploy(world, exits=3) == ["build"]
+    assert deploy(world, "--end-rollback", exits=3) == ["build"]
 
 
 @pytest.mark.parametrize("has_failed_release", [False, True])
@@ -182,7 +182,7 @@ def test_a_failed_reapply_in_a_rollback_suggests_keeping_the_receipt(world: Worl
     assert "forwardOnly: true" not in fix
     world.nyl(*fix.split("`")[1].split()[1:])
     assert deploy(world, "--source", first) == []
-    assert "migrate" not in deploy(world)
+    assert "migrate" not in deploy(world, "--end-rollback")
 
 
 def test_an_output_that_points_into_the_checkout_is_reported(world: World) -> None:

@@ -21,12 +21,12 @@ def commit_version(world: World, version: str, *, fails: bool = False, **spec) -
     return world.commit(version)
 
 
-def deploy(world: World, version: str, *, fails: bool = False, **spec) -> str:
+def deploy(world: World, version: str, *options: str, fails: bool = False, **spec) -> str:
     commit = commit_version(world, version, fails=fails, **spec)
     if (world.project / "path.yaml").exists():
         world.reconcile("-e", "dev")
         pipeline.promote(world)
-    world.reconcile("-e", "prod", exits=3 if fails else 0)
+    world.reconcile("-e", "prod", *options, exits=3 if fails else 0)
     return commit
 
 
@@ -193,7 +193,7 @@ def test_a_version_counts_once_its_last_unit_is_approved(following: World) -> No
     assert incident(following)["lastComplete"]["sourceCommit"] == first
     following.reconcile("-e", "prod", "--source", second, exits=(2, 3))
     following.reconcile("-e", "prod", "--source", second, "--unit", "migrate", "--approve", "migrate")
-    deploy(following, "v4", fails=True)
+    deploy(following, "v4", "--end-rollback", fails=True)
     assert incident(following)["lastComplete"]["sourceCommit"] == second
 
 

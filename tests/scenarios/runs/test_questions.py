@@ -403,7 +403,7 @@ def test_declining_a_deletion_keeps_the_pause_that_the_run_would_end(shop, scrip
     shop.reconcile()
     shop.report("rollback", "-e", "dev", "--yes")
     assert "NYL-ENVIRONMENT-RESUMED" not in in_terminal(shop, RECONCILE, YES, NO, exits=2).text
-    assert "NYL-ENVIRONMENT-PAUSED" in shop.reconcile("--obey-pause", exits=2).stdout
+    assert "NYL-ENVIRONMENT-PAUSED" in shop.reconcile(exits=2).stdout
     in_terminal(shop, "rollback -e dev --yes")
     assert resources(shop) == 2
     screen = in_terminal(shop, RECONCILE, YES, YES)
@@ -442,7 +442,7 @@ def test_a_hotfix_keeps_the_pause_without_a_question(site):
 def test_an_answer_covers_neither_a_newer_commit_nor_a_newer_rollback(site):
     def release_and_roll_back(_process):
         version(site, "v3")
-        site.reconcile()
+        site.reconcile("--end-rollback")
         site.report("rollback", "-e", "dev", "--yes")
         return YES
 

@@ -38,7 +38,7 @@ class Shop(Project):
         if self.is_promoted:
             self.reconcile()
             pipeline.promote(self, "--revision", commit, "--reason", "release")
-        self.reconcile("-e", "prod")
+        self.reconcile("-e", "prod", "--end-rollback")
 
     def version(self) -> str:
         """Return the published image."""
