@@ -36,6 +36,8 @@ class PlannedSection(Struct, frozen=True):
     deployed_commit: str | None = msgspec.field(default=None, name="replaces")
     """The commit that was deployed at plan time. Only a plan that deploys or replaces a --source commit records it."""
     pause: PlannedPause | None = None
+    unmerged_hotfixes: tuple[str, ...] = msgspec.field(default=(), name="unmergedHotfixes")
+    """The commits of the hotfixes that the plan would remove."""
 
 
 def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dict[str, dict[str, Any]]:

@@ -37,7 +37,7 @@ def test_an_upgrade_runs_no_unit_and_keeps_the_override(world: World) -> None:
 def test_the_advice_for_drift_warns_that_it_replaces_the_hotfix(world: World) -> None:
     report = world.report("verify", "-e", "prod", exits=3)
 
-    assert f"a plain reconcile replaces commit {world.git('rev-parse', 'HEAD')[:12]}" in report.stdout
+    assert f"a plain reconcile stops at or replaces commit {world.git('rev-parse', 'HEAD')[:12]}" in report.stdout
 
 
 def test_a_plan_file_and_its_digest_complete_the_hotfix(world: World, release: str) -> None:

@@ -126,6 +126,6 @@ def test_a_plan_that_undoes_a_rollback_first_warns_its_reviewer() -> None:
         name="dev", environment=environment, source=SimpleNamespace(promotion=None, override=None)
     )
     for after, opening in ((None, "Approving this deployment ends the rollback"), (rollback, "dev was rolled back")):
-        [alert] = PauseChange(SourcePosition("v1", rollback), after, has_work=True).plan_warnings(prepared)
+        [alert] = PauseChange(SourcePosition("v1", rollback), after, has_work=True).pause_warnings(prepared)
         assert hint(alert.message, "nyl-approve", "environment").startswith(opening)
         assert alert.message.startswith("dev was rolled back")

@@ -72,6 +72,8 @@ def disagreements(plan: Json, run: Json) -> list[Disagreement]:
     """Return the units for which the run did not do what the plan said."""
     expected, errors = _refusal(plan), _refusal(run)
     announced = {each["code"] for each in plan["diagnostics"]}
+    if any(section.get("unmergedHotfixes") for section in plan.get("environments", {}).values()):
+        announced.add("NYL-HOTFIX-UNMERGED")
     if errors and set(errors) <= announced | ERRORS_OF_OPTIONS:
         return []
     if errors or expected:

@@ -82,7 +82,7 @@ def _advise_reconcile(
     deployed = snapshot.environment_record
     # If a reconcile has already used the record, a hotfix has replaced its commit.
     if deployed and record.sequence <= (deployed.applied_promotion_sequence or 0):
-        hotfix = f"A reconcile replaces commit {deployed.source_commit[:12]}, deployed without a promotion."
+        hotfix = f"A reconcile stops at or replaces commit {deployed.source_commit[:12]}, deployed without a promotion."
         return replace(status, warnings=(hotfix, "To keep that hotfix, merge and promote it first."))
     return status
 

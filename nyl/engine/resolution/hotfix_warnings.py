@@ -3,18 +3,19 @@
 Suppose that a hotfix of `db` was deployed with --source, and that `main` replaces it without having merged it.
 `override_loss_warnings` lists `db` as a unit that goes back. A commit that was deployed with --source is an *override*:
 either such a hotfix, or a rollback.
+
+The warning also covers a hotfix whose lines `main` has rewritten, which `engine/run/hotfixes.py` does not stop.
 """
 
 from collections.abc import Collection
-from functools import cache
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
-from nyl.git.history import precedes
+from nyl.engine.resolution.hotfix_comparison import HotfixComparison
+from nyl.engine.rules.hotfixes import goes_back
 from nyl.state.model.commit_message import has_source_override
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.renaming import former_names
@@ -31,14 +32,8 @@ def override_loss_warnings(
         return ()
     if not _was_deployed_with_source_option(prepared, store, snapshot):
         return ()
-    remote = SourceRemote(workspace)
-
-    @cache
-    def is_merged(deployed: str) -> bool:
-        # `tip` is the source commit, or with --worktree the checkout. Unavailable history (None) counts as unmerged.
-        return bool(precedes(workspace.repository, remote.refs, deployed, prepared.source.tip, ()))
-
-    if is_merged(record.source_commit):
+    comparison = HotfixComparison(workspace, prepared, snapshot)
+    if comparison.is_merged(record.source_commit):
         return ()
     affected_units = []
     for unit in record.ownership:
@@ -47,7 +42,10 @@ def override_loss_warnings(
             continue
         description = _describe_loss(prepared, desired, record.ownership)
         # If the source contains the commit that last deployed this unit, the unit has no hotfix to lose.
-        if description and not is_merged(desired.source_commit):
+        if not description or comparison.is_merged(desired.source_commit):
+            continue
+        names = (_renamed_to(prepared, desired, record.ownership) or unit, unit, *reversed(former_names(desired)))
+        if goes_back(comparison.outcomes(names, desired.source_commit)):
             affected_units.append(description)
     if not affected_units:
         return ()
@@ -84,7 +82,7 @@ def _override_warning(prepared: PreparedEnvironment, override: str, units: list[
         Code.SOURCE_OVERRIDE_ENDED,
         f"{name} returns from commit {commit}, which was deployed with --source, to {prepared.source.commit[:12]}. "
         f"These units go back: {', '.join(units)}.",
-        Sentence(fix, "; ignore this if you have squashed or cherry-picked it, which nyl cannot detect"),
+        Sentence(fix, "; ignore this if you have reworked or discarded it"),
         Severity.WARNING,
         name,
     )

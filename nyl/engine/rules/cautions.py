@@ -57,11 +57,11 @@ class DeployedVersion(Struct, frozen=True):
             effect = f"stops at the rollback of {environment.name}"
             step = source_step(environment.source)
         elif self._replaces_hotfix(override.source_commit, lines):
-            effect = f"replaces commit {override.source_commit[:12]}, which was deployed with --source"
+            effect = f"stops at or replaces commit {override.source_commit[:12]}, which was deployed with --source"
             step = keeping_step(environment)
         else:
             return ""
-        # nyl cannot recognize a fix, or a hotfix that was squashed.
+        # nyl cannot recognize a fix, and only a plan or a run compares a squashed hotfix.
         return Sentence(_PLAIN_RECONCILE, f" {effect}, so {step} first, unless you already have")
 
     def without_deletions(self, line: CommandLine) -> CommandLine:
@@ -105,6 +105,6 @@ def source_deployments(fix: str, environment: str) -> list[CommandLine]:
 
 
 def deploys_source(line: CommandLine, environment: str) -> bool:
-    """Return whether a command is a plain reconcile of an environment: one without --source or --end-rollback."""
-    is_deliberate = line.has("source") or line.has("end-rollback")
+    """Return whether a command is a plain reconcile of an environment: one that names no version to deploy or end."""
+    is_deliberate = any(map(line.has, ("source", "end-rollback", "drop-hotfix")))
     return line.name == "reconcile" and environment in line.environments and not is_deliberate

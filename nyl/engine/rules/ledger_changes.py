@@ -81,7 +81,16 @@ def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> E
         return None
     if override is not None:
         override = replace(override, source_commit=commits[-1])
-    return replace(record, source_commit=commits[-1], override=override)
+    return replace(record, source_commit=commits[-1], override=override, hotfix_units=imported_hotfix_units(ledger))
+
+
+def imported_hotfix_units(ledger: Ledger) -> tuple[str, ...]:
+    """Return `hotfix_units` after importing a dead reconcile, which may have left units at the override's commit."""
+    snapshot = ledger.snapshot
+    units = set(snapshot.environment_record.hotfix_units if snapshot.environment_record else ())
+    if override := snapshot.override:
+        units.update(name for name, each in ledger.recorded.items() if each.source_commit == override.source_commit)
+    return tuple(sorted(units))
 
 
 def consumed_refs(ledger: Ledger, run: str) -> Consumption:

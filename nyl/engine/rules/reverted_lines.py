@@ -97,8 +97,8 @@ def reverted_lines(changes: Changes, read: Callable[[str], bytes]) -> tuple[str,
     for key, former_key in _edited_files(changes):
         _source_field, path = key
         edited.append((path, partial(_file_lines, read, key, former_key)))
-    old_fields = _fields(before.spec)
-    for pointer, value in _fields(after.spec).items():
+    old_fields = flat_fields(before.spec)
+    for pointer, value in flat_fields(after.spec).items():
         if old_fields.get(pointer) != value:
             edited.append((field_path(pointer, "spec"), partial(_field_lines, pointer)))
     return tuple(dict.fromkeys(name for name, lines_in in edited if _is_reverted(changes, lines_in)))
@@ -167,21 +167,23 @@ def _file_lines(read: Callable[[str], bytes], key: _FileKey, former: _FileKey, v
 
 
 def _field_lines(pointer: str, version: UnitVersion) -> list[bytes]:
-    return list(_value_lines(_fields(version.spec).get(pointer, "")))
+    return list(value_lines(flat_fields(version.spec).get(pointer, "")))
 
 
-def _fields(mapping: Mapping[str, Any], pointer: str = "") -> dict[str, Any]:
+def flat_fields(mapping: Mapping[str, Any], pointer: str = "") -> dict[str, Any]:
     """Flatten nested mappings by JSON pointer: `{"variables": {"hosts": [1]}}` becomes `{"/variables/hosts": [1]}`."""
     fields: dict[str, Any] = {}
     for key, value in mapping.items():
-        fields |= _fields(value, join(pointer, key)) if isinstance(value, Mapping) else {join(pointer, key): value}
+        field = join(pointer, key)
+        fields |= flat_fields(value, field) if isinstance(value, Mapping) else {field: value}
     return fields
 
 
-def _value_lines(value: Any) -> Iterator[bytes]:
+def value_lines(value: Any) -> Iterator[bytes]:
+    """Yield the lines of a field's value. Each item of a list starts a new one."""
     if isinstance(value, list):
         for item in value:
-            yield from _value_lines(item)
+            yield from value_lines(item)
     elif isinstance(value, str):
         yield from _text_lines(value.encode(errors="replace"))
     else:

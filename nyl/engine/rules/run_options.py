@@ -32,6 +32,7 @@ class RunOptions(Struct, frozen=True):
     """Whether the run deploys a preview."""
     no_destroy: bool = False
     ends_rollback: bool = False
+    dropped_hotfixes: tuple[str, ...] = ()
 
 
 def with_run_options(
@@ -65,7 +66,9 @@ def _adapt_command(environment: str, options: RunOptions, unit: str | None, line
     line = line.with_options(source=options.source and shlex.quote(options.source), worktree=options.worktree)
     if line.name == "plan":
         return line
-    line = line.with_options(no_destroy=options.no_destroy, end_rollback=options.ends_rollback)
+    line = line.with_options(
+        no_destroy=options.no_destroy, end_rollback=options.ends_rollback, drop_hotfix=options.dropped_hotfixes
+    )
     return _add_limits(line, options, unit)
 
 

@@ -119,8 +119,8 @@ class WorkflowChooser:
             return self._promote(line)
         if line.name == "rollback":
             return self._rollback(line, options)
-        # A reconcile that ends a pause is meant to replace the rollback. A workflow does that only with an approval.
-        if line.has("end-rollback") and approve_url(self.context):
+        # These options are meant to replace a rollback or a hotfix. A workflow does that only with an approval.
+        if options & {"end-rollback", "drop-hotfix"} and approve_url(self.context):
             return self._approve(line)
         if self._deploys_to_another_stage(line, options):
             return self._operate_with_revision("deploy", line.values("source")[0], line)

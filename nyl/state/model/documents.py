@@ -533,6 +533,8 @@ class EnvironmentRecord(Document, frozen=True):
     former_units: tuple[FormerUnit, ...] = ()
     override: SourceOverride | None = None
     """May be outdated if an earlier nyl release wrote since. Read `StateSnapshot.override` instead."""
+    hotfix_units: tuple[str, ...] = ()
+    """The units that may still run a commit from --source, because later runs have not deployed them."""
 
 
 class PreviewRecord(Document, frozen=True):

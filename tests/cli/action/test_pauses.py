@@ -35,3 +35,31 @@ def test_only_a_new_approval_of_a_plan_with_the_alert_resumes(facts, resumes, tm
 def test_only_warn_ends_the_pauses_of_several_environments(mode, options, selection):
     inputs = ActionInputs(Command.RECONCILE, plan_file="unread.json", on_pause=mode, is_reviewed=True, **selection)
     assert pauses.with_consents(inputs, process=None).arguments == options
+
+
+@pytest.mark.parametrize(
+    ("mode", "is_reviewed", "drops"),
+    [
+        (OnPause.STOP, False, False),
+        (OnPause.WARN, False, False),
+        (OnPause.WARN, True, True),
+        (OnPause.RESUME, False, True),
+    ],
+)
+def test_only_an_approved_plan_drops_its_hotfixes(mode, is_reviewed, drops, tmp_path, monkeypatch):
+    monkeypatch.setattr(pauses, "has_reviewer", lambda *_: is_reviewed)
+    monkeypatch.setattr(pauses, "is_repeated", lambda _: False)
+    plan = tmp_path / "plan.json"
+    plan.write_text(json.dumps({"environments": {"dev": {"unmergedHotfixes": ["abcdef1"]}}}))
+    inputs = ActionInputs(Command.RECONCILE, ("dev",), plan_file=str(plan), on_pause=mode)
+
+    assert ("--drop-hotfix=abcdef1" in pauses.with_consents(inputs, process=None).arguments) is drops
+
+
+def test_an_ordinary_plan_needs_no_request_to_github(tmp_path, monkeypatch):
+    monkeypatch.delattr(pauses, "has_reviewer")
+    plan = tmp_path / "plan.json"
+    plan.write_text(json.dumps({"environments": {"dev": {}}}))
+    inputs = ActionInputs(Command.RECONCILE, ("dev",), plan_file=str(plan))
+
+    assert pauses.with_consents(inputs, process=None) == inputs

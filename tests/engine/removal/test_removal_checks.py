@@ -83,10 +83,10 @@ def test_a_rollback_asks_for_a_teardown_but_a_hotfix_does_not(world: World) -> N
     world.reconcile()
     assert world.reconcile("--source", base, exits=2).verdicts()["db"] == "pending-teardown"
     world.git("switch", "-qc", "hotfix", base)
-    world.unit("web", script="true").commit(branch="hotfix")
+    fix = world.unit("web", script="true").commit(branch="hotfix")
     world.git("switch", "-q", "main")
     assert world.reconcile("--source", "hotfix", "--allow-teardown").verdicts()["db"] == "retained"
-    assert world.reconcile().verdicts()["db"] == "current"
+    assert world.reconcile("--drop-hotfix", fix, "--end-rollback").verdicts()["db"] == "current"
     assert world.reconcile("--source", base, "--allow-teardown").verdicts()["db"] == "removed"
 
 

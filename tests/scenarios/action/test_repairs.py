@@ -1,5 +1,7 @@
 """Repairs keep the hotfix or rollback that a person has deployed, and a merge warns before it removes a hotfix."""
 
+import re
+
 import pytest
 
 from tests.scenarios.action.test_deploy_operation import follow, summary
@@ -123,7 +125,22 @@ def test_a_pull_request_without_changes_warns_that_it_removes_a_hotfix(world, gi
     [comment] = github.api.comments
     visible = comment.body.partition("<details")[0]
     assert REMOVAL in visible
-    assert "squashed or cherry-picked" in visible
+    assert "The deployment stops unless a person allows it" in visible
+
+
+@pytest.mark.parametrize("is_reviewed", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_a_merge_removes_a_hotfix_only_with_an_approval(world, github, is_reviewed):
+    release(world.environment("staging", protectedRefs=REFS), "v1").nyl("init", "--github")
+    world.initialise("staging").reconcile("-e", "staging")
+    deploy_hotfix(world)
+    world.write("README.md", "Unrelated\n").commit(push=False)
+    github.reviewed = ("staging",) if is_reviewed else ()
+    assert github.merge() is is_reviewed, github.log
+    if not is_reviewed:
+        assert live(world) == "fixed"
+        assert re.search(r"to deploy without it, run the \[`nyl-approve`\]\S+ workflow", summary(github))
+        assert github.dispatch("nyl-approve", environment="staging"), github.log
+    assert live(world) == "v1"
 
 
 @pytest.mark.long

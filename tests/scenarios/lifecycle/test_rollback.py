@@ -83,10 +83,10 @@ def test_a_snapshot_counts_as_its_base_commit(world: World) -> None:
 def test_the_run_after_an_override_returns_to_its_own_source(world: World) -> None:
     start(world, protectedRefs=["main", "hotfix"])
     world.git("switch", "-qc", "hotfix")
-    world.unit("fix").commit(branch="hotfix")
+    hotfix = world.unit("fix").commit(branch="hotfix")
     world.git("switch", "-q", "main")
     world.reconcile("--source", "hotfix")
-    assert world.reconcile().verdicts()["fix"] == "released"
+    assert world.reconcile("--drop-hotfix", hotfix).verdicts()["fix"] == "released"
 
 
 def test_only_the_newest_pin_moves_the_environment(world: World) -> None:

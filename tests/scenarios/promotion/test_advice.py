@@ -41,7 +41,7 @@ COMMANDS = (
 _PLAIN_RECONCILE = re.compile(r"nyl reconcile -e staging(?![^`<]*--source)")
 _WITHIN_ADVICE = re.compile(r'\n\n```sh\n|\n *"warnings": \[\n')
 """The newlines between a command and its caution, in a Markdown approval and in a promotion's JSON."""
-_CAUTION = re.compile("stops at the rollback|reconcile replaces commit|a fix or a revert, then run")
+_CAUTION = re.compile("stops at the rollback|reconcile stops at or replaces commit|a fix or a revert, then run")
 
 
 def release(world: World, version: str, *, fails: bool = False) -> World:
@@ -130,4 +130,4 @@ def test_status_warns_that_a_new_promotion_replaces_the_hotfix(world: World) -> 
     release(world, "v3").commit()
     promote_head(world)
 
-    assert "a plain reconcile replaces commit" in world.nyl("status", "-e", "staging", exits=2).stdout
+    assert "a plain reconcile stops at or replaces commit" in world.nyl("status", "-e", "staging", exits=2).stdout

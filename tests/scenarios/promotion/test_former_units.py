@@ -1,6 +1,7 @@
 """A hotfix or a rollback does not take a unit that was released or moved since for a new one."""
 
 import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,11 @@ def hotfix(world: World, script: str, version: str = "v1", exits: int = 0, **spe
     return world.ran()
 
 
+def drop_hotfixes(world: World) -> Mapping[str, str]:
+    commits = world.git("rev-list", "main..hotfix").split()
+    return world.reconcile(*(f"--drop-hotfix={commit}" for commit in commits)).verdicts()
+
+
 def remove_job(world: World) -> None:
     app(world.remove("units/job.yaml")).commit()
     world.reconcile()
@@ -47,9 +53,9 @@ def test_a_released_script_runs_again_only_if_it_is_changed_or_added_again(world
     release(world)
     remove_job(world)
     assert hotfix(world, "true") == ["app"]
-    assert world.reconcile().verdicts()["job"] == "released"
+    assert drop_hotfixes(world)["job"] == "released"
     assert hotfix(world, "true", "v2") == ["job", "app"]
-    world.reconcile()
+    drop_hotfixes(world)
     job(world, "v2").commit()
     world.forget().reconcile()
     assert world.ran() == ["job"]
@@ -71,7 +77,7 @@ def test_a_moved_unit_is_read_in_its_new_environment(world: World) -> None:
     assert hotfix(world, "true", forwardOnly=True) == ["app"]
     assert world.stored("desired/units/app.yaml", "desired")["resolvedSpec"]["values"] == {"id": "v2"}
     assert hotfix(world, "true", "v3", exits=2, forwardOnly=True) == []
-    assert world.reconcile().verdicts().keys() == {"app"}
+    assert drop_hotfixes(world).keys() == {"app"}
 
 
 def test_a_reader_in_a_third_environment_follows_the_move(world: World) -> None:

@@ -68,13 +68,13 @@ def test_a_shallow_checkout_plans_and_runs_the_promoted_commit(pending: World) -
     assert (pending.ran(), applied(pending)) == (["deploy"], (1, promoted))
 
 
-def test_a_hotfix_lasts_one_run_and_its_units_need_permission_to_leave(pending: World) -> None:
+def test_a_dropped_hotfix_is_replaced_and_its_units_need_permission_to_leave(pending: World) -> None:
     promoted = pending.git("rev-parse", "HEAD^")
     pending.unit("patch", labels={"in": "staging"}, teardown=["true"], deletionPolicy="Teardown")
     hotfix = pipeline.commit_version(pending, "v1")
     pending.reconcile(*STAGING, "--source", hotfix)
     assert applied(pending) == (None, hotfix)
-    verdicts = pending.reconcile(*STAGING, exits=2).verdicts("staging")
+    verdicts = pending.reconcile(*STAGING, "--drop-hotfix", hotfix, exits=2).verdicts("staging")
     assert (verdicts, applied(pending)) == ({"deploy": "current", "patch": "pending-teardown"}, (1, promoted))
 
 
