@@ -53,7 +53,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         path=reader.text("path"),
         revision=reader.text("revision"),
         reason=reader.text("reason"),
-        require_review=reader.flag("require-review", False),
+        require_review=reader.flag("require-review", None),
         approve_workflow=reader.text("approve-workflow"),
         skip_superseded=reader.flag("skip-superseded", False),
         wait_for_runs=reader.value("wait-for-runs", parse_duration, None, "a duration such as 30m"),

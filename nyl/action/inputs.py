@@ -118,8 +118,8 @@ class ActionInputs:
     skip_superseded: bool = False
     """Whether to end with a notice instead of an error if a newer commit supersedes the run."""
     plan_only: bool = False
-    require_review: bool = False
-    """Whether a reconcile may destroy only what a person has reviewed."""
+    require_review: bool | None = None
+    """Whether a reconcile may destroy only what a person has reviewed. With None, that applies to losses of data."""
     compare_values: CompareValues = CompareValues.ALWAYS
     on_pause: OnPause = OnPause.STOP
     approve_workflow: str = ""

@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Struct
 
 from nyl.action.inputs import ActionInputs
+from nyl.action.report_directories import is_own_report
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.results import Action
@@ -61,6 +62,14 @@ def planned_section(inputs: ActionInputs, environment: str) -> PlannedSection:
     with reading_plan_file(inputs):
         sections = json.loads(read_without_plan_texts(Path(inputs.plan_file)))["environments"]
         return msgspec.convert(sections[environment], PlannedSection)
+
+
+def has_earlier_plan(inputs: ActionInputs, environ: Mapping[str, str]) -> bool:
+    """Return whether there is a plan file that this job's reviewers could have seen. Raises NYL-ACTION-INPUT."""
+    if not inputs.plan_file:
+        return False
+    with reading_plan_file(inputs):
+        return not is_own_report(Path(inputs.plan_file), environ)
 
 
 def read_without_plan_texts(report_file: Path) -> bytes:

@@ -6,21 +6,23 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from nyl.cli.shared.reviewed_runs import SeenLookup
     from nyl.report.report_files import Target
 
 _OBJECTS_BETWEEN_COLLECTIONS = 200_000
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None, seen_lookup: "SeenLookup | None" = None) -> int:
     """Run a command line (default: `sys.argv`) and return its exit code. Never raises.
 
-    Signals are ignored once the result is known, so the process should exit afterwards.
+    Signals are ignored once the result is known, so the process should exit afterwards. With `seen_lookup`, a
+    reconcile loses only the data that a person has seen in a plan.
     """
     if arguments is None:
         _ensure_utf8()
     words = list(sys.argv[1:] if arguments is None else arguments)
     try:
-        return _run(words)
+        return _run(words, seen_lookup)
     finally:
         _prepare_exit()
 
@@ -44,20 +46,20 @@ def _ensure_utf8() -> None:
         os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])
 
 
-def _run(words: list[str]) -> int:
+def _run(words: list[str], seen_lookup: "SeenLookup | None" = None) -> int:
     # Import inside the try block so that an interrupt during startup is reported.
     try:
         from nyl.cli.signals import interrupting_signals
 
         with interrupting_signals():
-            return _command(words)
+            return _command(words, seen_lookup)
     except SystemExit:  # click exits after shell completion and on a broken pipe
         return 0
     except (Exception, KeyboardInterrupt) as error:
         return _fail(error, words)
 
 
-def _command(words: list[str]) -> int:
+def _command(words: list[str], seen_lookup: "SeenLookup | None") -> int:
     _prepare_process()  # before the imports, which would otherwise trigger several garbage collections
     from nyl.cli.root import root
     from nyl.cli.signals import ignore_signals
@@ -66,7 +68,7 @@ def _command(words: list[str]) -> int:
         from nyl.cli.completion import register_shells
 
         register_shells()
-    result = root.main(args=words, prog_name="nyl", standalone_mode=False)
+    result = root.main(args=words, prog_name="nyl", standalone_mode=False, obj=seen_lookup)
     ignore_signals()
     _flush_stdout()
     return int(result or 0)

@@ -15,7 +15,9 @@ snapshot, so this module passes settings to it through `os.environ`.
 import os
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from nyl.action.command_lines import ReportFiles, command_line
 from nyl.action.inputs import WRITING, ActionInputs, Command
@@ -30,6 +32,9 @@ from nyl.core.streams import write_out
 from nyl.core.system import Surroundings, surroundings
 from nyl.engine.model.results import Report, ReportKind
 from nyl.github.actions import workflow_command
+
+if TYPE_CHECKING:
+    from nyl.cli.shared.reviewed_runs import SeenLookup
 
 
 def run_command_step(inputs: ActionInputs, directory: Path, process: Surroundings) -> Exit:
@@ -88,7 +93,18 @@ def _run_and_publish(
         if (empty_plan := skipped_plan(inputs.environments[0], process)) is not None:
             exit_code = emit(empty_plan, Form.TEXT, files.targets, environ=process.environ)
             return publish(inputs, files, exit_code, process)
+    if inputs.command is Command.RECONCILE and inputs.require_review is None:
+        return _reconcile_seen_losses(inputs, files, process)
     return publish(inputs, files, run_with_reports(inputs, files, process), process)
+
+
+def _reconcile_seen_losses(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
+    """Run and publish a reconcile that loses only the data that a person has seen in a plan."""
+    from nyl.cli.action.loss_review import LossReview
+
+    review = LossReview(inputs, process)
+    exit_code = run_with_reports(inputs, files, process, review.seen_plans)
+    return publish(replace(inputs, objections=review.objections), files, exit_code, process)
 
 
 def _publish_superseded(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
@@ -115,18 +131,20 @@ def _is_superseded(inputs: ActionInputs, process: Surroundings) -> bool:
         return False  # Other errors, such as a typo in the newer commit, must not block this commit's reconcile.
 
 
-def run_with_reports(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
+def run_with_reports(
+    inputs: ActionInputs, files: ReportFiles, process: Surroundings, seen_lookup: "SeenLookup | None" = None
+) -> Exit:
     """Run the command that the inputs describe. It writes its report to `files`."""
     _export_token(inputs)
     with provider_cache(inputs, process):
-        return run_nyl(command_line(inputs, files, _fallback_author(inputs, process)))
+        return run_nyl(command_line(inputs, files, _fallback_author(inputs, process)), seen_lookup)
 
 
-def run_nyl(arguments: tuple[str, ...]) -> Exit:
+def run_nyl(arguments: tuple[str, ...], seen_lookup: "SeenLookup | None" = None) -> Exit:
     """Run a nested command, such as `("plan", "--environment=dev")`, in this process."""
     from nyl.cli.main import main
 
-    return Exit(main(arguments))
+    return Exit(main(arguments, seen_lookup))
 
 
 def final_exit_code(inputs: ActionInputs, files: ReportFiles, published_exit_code: Exit) -> Exit:

@@ -36,8 +36,8 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
     if inputs.require_review:
         from nyl.cli.action.review import with_review
 
-        # If a reviewer approved the run, `with_review` sets `is_reviewed`. Otherwise, the reconcile may destroy only
-        # what a person has seen, for example in a plan comment. `with_review` lists those changes in `shown.json`.
+        # If a reviewer approved the run, `with_review` sets `is_reviewed`. Unless that review covers everything, the
+        # reconcile may destroy only what a person has seen, as in a plan comment. `shown.json` lists those changes.
         inputs = with_review(inputs, directory / "shown.json", process)
     if inputs.command is Command.RECONCILE:
         from nyl.cli.action.pauses import with_consents

@@ -34,6 +34,7 @@ from nyl.engine.planning.teardown_plans import plan_teardown
 from nyl.engine.prepare.facts import with_facts
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules import confirmations as rules
+from nyl.engine.rules.passes import combined_report
 from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.report import questions
 from nyl.report.held_plans import HeldPlans
@@ -56,7 +57,7 @@ def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
             act = on_trusted_checkout(partial(_reconcile, request, plans, view))
             finished = perform(act, ReportKind.RECONCILE, view, cancellation=cancellation)
             question = None if cancellation.cancelled else rules.find_question(finished.report)
-            finished = replace(finished, report=rules.combined_report(earlier_passes, finished.report))
+            finished = replace(finished, report=combined_report(earlier_passes, finished.report))
             if question is None:
                 summary = partial(result_summary, local=request.local)
                 return _present(finished, plans, view, terminal_chunks, summary)

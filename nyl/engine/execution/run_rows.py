@@ -178,7 +178,7 @@ def with_stopped_plan(row: UnitReport, ledger: Ledger) -> UnitReport:
         return row  # Either no plan was stopped, or the driver stopped it and reported only its digest.
     if plan := stopped.planned:
         row = replace(row, changes=plan.text, change_sections=plan.sections)
-        row = replace(row, resources=plan.resources, destructions=plan.destructions)
+        row = replace(row, resources=plan.resources, destructions=plan.destructions, resource_values=plan.values)
     if row.stop:  # add the outline's digest, so that the report can offer to approve the outline
         row = replace(row, stop=stopped.with_outline(row.stop))
     return row

@@ -58,6 +58,7 @@ class _Document(Struct, frozen=True, rename="camel"):
 class _ShownSection(Struct, frozen=True):
     units: Mapping[str, ShownUnit] = {}
     unattended: bool = False
+    reviewed: bool = False
 
 
 class _ShownDocument(Struct, frozen=True):
@@ -71,6 +72,8 @@ class ShownPlans(Struct, frozen=True):
     """The changes that a person saw, by environment and unit."""
     unattended: frozenset[str]
     """The environments whose plan for this run no person saw. The GitHub Action notes this in its `--shown` file."""
+    reviewed: frozenset[str]
+    """The environments whose job a reviewer approved before its plan. Only teardowns and losses must be shown."""
 
 
 def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dict[str, ReviewedPlan]:
@@ -113,16 +116,19 @@ def read_report_file(file: Path) -> tuple[bytes, str]:
 def read_shown_files(files: Iterable[Path]) -> ShownPlans:
     """Combine the changes that several `--shown` files list. Raises NYL-USAGE."""
     unattended = set[str]()
+    reviewed = set[str]()
     shown: dict[str, dict[str, list[SeenPlan]]] = {}
     for file in files:
         document, _ = _decode(file, _ShownDocument, "pass the output of `nyl plan --preview -o json` to --shown")
         for environment, section in document.environments.items():
             if section.unattended:
                 unattended.add(environment)
+            if section.reviewed:
+                reviewed.add(environment)
             units = shown.setdefault(environment, {})
             for name, unit in section.units.items():
                 units.setdefault(name, []).append(unit.consent)
-    return ShownPlans(shown, frozenset(unattended))
+    return ShownPlans(shown, frozenset(unattended), frozenset(reviewed))
 
 
 def _invalid(file: Path, problem: str, fix: str) -> NylError:

@@ -4,13 +4,14 @@ Suppose that a person reviews a plan that resizes `db`, and passes it to `nyl re
 again before it applies anything. If that fresh plan, `planned`, also deletes a disk, `check_change` returns a `Stop`,
 which says why the unit waits. The execution then ends with the outcome `LimitExceeded`.
 
-The unit's `Permission` has its approval (`--approve db=DIGEST`) and these limits, which `_stops_in_order` checks:
+The unit's `Permission` has its approval (`--approve db=DIGEST`) and these limits, which `check_change` checks:
 
     ceiling                      --plan: the reviewed plan, with its `digest` and its execution `key`
     destruction_needs_showing    --shown pr.json: only the destructions that this plan file shows are allowed
     destruction_needs_digest     --no-destroy, a rollback or `confirm`: a loss of data needs an approval by digest
     volumes, known_states        the same, for Kubernetes volumes and for a --local run in an outdated clone
     destruction_needs_approval   `when: destructive`: a destruction needs an approval, with or without a digest
+    losses_need_showing          the GitHub Action: a loss of data needs a plan that a person saw, or their digest
 
 A script is *varying* if its `plan` step prints different text each time. A digest of that text would never match again,
 so the script reports its execution key as its change digest. `planned.digest == ceiling.key` detects such a script.
@@ -32,7 +33,7 @@ from nyl.engine.rules.ceilings import (
     differing_attributes,
     differing_pointers_by_address,
 )
-from nyl.engine.rules.lost_resources import lost_resources, unlisted_losses
+from nyl.engine.rules.lost_resources import losses_among, lost_resources, unlisted_losses
 from nyl.engine.rules.permissions import Permission, outline_digest
 from nyl.engine.rules.volumes import VolumeGuard, loss_text
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange
@@ -54,7 +55,8 @@ def check_change(planned: Planned, permission: Permission, policies: "Sequence[P
     # An approval may have the plan's outline digest. Replace it, so that the checks compare only `planned.digest`.
     permission = permission.with_change_digest(planned, policies)
     first_stop = next(_stops_in_order(planned, permission), None)
-    stop = _with_waiver(first_stop, policies)
+    # An unseen loss comes last, because the Action answers it with requests and another pass, which lift no other stop.
+    stop = _with_waiver(first_stop, policies) or _unseen_loss_stop(planned, permission)
     if stop is None or not stop.needs_consent or not _may_be_due_to_unstable_value(planned, permission):
         return stop
     # If a value differs in each plan, no approval of the change digest can match. Offer to approve the plan's outline.
@@ -135,6 +137,27 @@ def _describe_unseen(planned: Planned, permission: Permission) -> str:
         shown_changes = (change for seen in shown for change in seen.resources)
         unseen = describe_extra_changes(destructions_and_invocations(planned.resources), shown_changes)
     return f"no one has seen that it would {unseen}" if unseen else ""
+
+
+def _unseen_loss_stop(planned: Planned, permission: Permission) -> Stop | None:
+    lost = _describe_unseen_losses(planned, permission)
+    if not lost:
+        return None
+    return Stop(Cause.UNSEEN, f"it would {lost}, which can lose data and needs a review", _APPROVAL_OF_PLAN)
+
+
+def _describe_unseen_losses(planned: Planned, permission: Permission) -> str:
+    """Describe the losses of data that no shown plan has, or return ""."""
+    losses = permission.losses_need_showing
+    if losses is None or permission.is_approved_by_person(planned):
+        return ""
+    shown = permission.shown
+    if any(seen.digest == planned.digest for seen in shown):
+        return ""
+    if planned.resources is None:
+        return _describe_losses(planned)
+    shown_changes = (change for seen in shown for change in seen.resources)
+    return describe_extra_changes(losses_among(losses, planned.resources), shown_changes)
 
 
 def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator[Stop]:

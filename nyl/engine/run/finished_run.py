@@ -72,6 +72,8 @@ class FinishedRun(Struct, frozen=True, dict=True):
     """Further warnings about the state in which the run leaves the units."""
     pausing: PauseChange = PauseChange()
     """The pause, and the rollback or hotfix commit that --source deployed, before and after the run."""
+    own_inputs_digests: Mapping[str, str | None] = {}
+    """For each unit whose plan was stopped, the digest of its spec and files, without its producers' values."""
 
     # The rows of the report
 
@@ -83,6 +85,8 @@ class FinishedRun(Struct, frozen=True, dict=True):
         rows = {name: self._deletion_rows.get(name) or self._declared_row(name) for name in order}
         for old, new in self.ledger.renames.items():
             rows[new] = replace(rows[new], moved_from=old)
+        for name, digest in self.own_inputs_digests.items():
+            rows[name] = replace(rows[name], own_inputs_digest=digest)
         sorted_rows = (rows[name] for name in unit_order(self.outcome.dispatched, order))
         # A rollback that stops for an approval normally suggests holding that unit. `with_suspects` marks the units
         # whose deployed version appears to be the broken one, so that the report does not suggest it for them.

@@ -110,6 +110,8 @@ class WorkflowChooser:
     """The branch from which the reader should start a workflow."""
     kept_commit: str | None = None
     """The commit of a rollback or hotfix that is deployed. A suggested workflow must not replace it."""
+    has_several_environments: bool = False
+    """Whether the step selects several environments, so that its inputs must name a unit as `prod/db`."""
 
     def workflow(self, line: CommandLine) -> str | None:
         """Return the words for the workflow that does a command's job, with its inputs."""
@@ -149,7 +151,8 @@ class WorkflowChooser:
         url = approve_url(self.context)
         if not url:
             approvals = [(option, value) for option, value in line.options if option in _APPROVING_OPTIONS]
-            inputs = [f"`{option}: {value or 'true'}`" for option, value in approvals]
+            prefix = f"{line.environment}/" if self.has_several_environments else ""
+            inputs = [f"`{option}: {prefix + value if value else 'true'}`" for option, value in approvals]
             return f"the workflow that deploys {code(line.environment)}, with the action's {enumerated(inputs)}"
         # `line.digests`, such as `db=sha256:...`, limit the approval to the changes that the reader has seen.
         if line.digests and self._has_inputs(workflow_name(url), {"digests"}):

@@ -11,12 +11,12 @@ from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKi
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.model.traits import Losses
 from nyl.engine.rules.confirmations import (
-    combined_report,
     confirmed_request,
     find_question,
     may_be_torn_down,
     without_waiting_warnings,
 )
+from nyl.engine.rules.passes import combined_report
 from nyl.engine.rules.plan_stops import check_change
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.project.resources import Enforcement

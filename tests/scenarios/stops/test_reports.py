@@ -147,7 +147,7 @@ def test_the_hint_after_a_failed_rollback_deploys_the_promoted_commit_again(proj
     project.reconcile("-e", "prod")
     reader = WorkflowReader(project.fault("failed", "app"), "prod")
     project.nyl("promote", "release", "--revision", commits["a"], "--reason=rollback")
-    reader.use_action(command="reconcile", environment="prod")
+    reader.use_action(command="reconcile", environment="prod", require_review="false")  # lets the replacement fail
     assert f"workflow with `path: release`, `revision: {commits['a'][:12]}`" in reader.fix("app")
     project.fault("", "app")
     reader.follow(reader.fix("app"), "app")

@@ -134,6 +134,7 @@ class ActionsRunner:
             "vars": dict(variables or {}),
             "job": {"status": "success"},
         }
+        values["github"]["job"] = job
         scope = _Scope(values, {})
         for env in (document.get("env", {}), reported.get("env", {})):
             scope.env |= _filled(env, scope.contexts())
