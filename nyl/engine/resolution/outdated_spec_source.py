@@ -1,9 +1,9 @@
 """Stop a late CI job whose checkout has an outdated `spec.source`.
 
-An Environment can *pin* the commit to deploy, with `spec.source.commit` or with a promotion path. Suppose that commit 1
-on `main` pins `v5`, and commit 2 rolls back by pinning `v4`. If the job of commit 1 runs last, it would deploy `v5`
-again, which looks like an ordinary upgrade from `v4`. `check_spec_source` therefore also reads `spec.source` at the tip
-of `main`. It stops the job, because that newer `spec.source` pins the deployed commit.
+An Environment can *pin* the commit to deploy, with `spec.source.commit`, `spec.source.revision` or a promotion path.
+Suppose that commit 1 on `main` pins `v5`, and commit 2 rolls back by pinning `v4`. If the job of commit 1 runs last, it
+would deploy `v5` again, which looks like an ordinary upgrade from `v4`. `check_spec_source` therefore also reads
+`spec.source` at the tip of `main`. It stops the job, because that newer `spec.source` pins the deployed commit.
 """
 
 from collections.abc import Iterator, Mapping
@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from msgspec import Struct
 
+from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
@@ -44,11 +45,8 @@ def check_spec_source(spec_source: "SpecSourceHistory", comparison: SourceCompar
 
 
 def _may_undo_newer_spec_source(spec_source: "SpecSourceHistory", comparison: SourceComparison) -> bool:
-    # If the checkout pins a commit, even an upgrade may undo a newer pin, as with `v5` and `v4` above.
-    if spec_source.declared.commit:
-        return True
-    # If `spec.source.revision` lacks the deployed commit, a newer `spec.source` may have changed the revision.
-    if spec_source.declared.revision and not comparison.contains_deployed:
+    # If the checkout has a revision or a commit, even an upgrade may undo a newer pin, as with `v5` and `v4` above.
+    if spec_source.declared.revision or spec_source.declared.commit:
         return True
     # If the default branch now pins the deployed commit, a checkout without that pin would replace the commit.
     return spec_source.is_pinned_upstream(comparison.deployed.commit)
@@ -93,7 +91,7 @@ class SpecSourceHistory(Struct, frozen=True):
                     yield ref, tip, self._pinned_commit(at_tip)
 
     def is_pinned_upstream(self, commit: str) -> bool:
-        """Return whether the default branch pins a commit, as far as that is known without a fetch."""
+        """Return whether the default branch pins a commit, if this command has fetched that branch."""
         for tip in self.remote.fetched_tips(["HEAD"]):
             if tip == self.workspace.head:
                 continue
@@ -105,7 +103,14 @@ class SpecSourceHistory(Struct, frozen=True):
     def _pinned_commit(self, source: EnvironmentSource) -> str | None:
         if source.promotion_path:
             return self.promoted_commits.get(source.promotion_path)
-        return source.commit
+        if source.commit or source.revision is None:
+            return source.commit
+        try:
+            return self.remote.revision(source.revision)
+        except NylError as error:
+            if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
+                raise
+            return None  # A typo in a newer commit must not stop this one.
 
     def _declared_at(self, commit: str) -> EnvironmentSource | None:
         with suppress(NylError):

@@ -24,6 +24,7 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> NamedCommits:
         "promotes: v3": declaring(fromPromotion={"path": "p"}),
         "follows-old: v3": declaring(revision="old"),
         "follows-main: follows-old": declaring(revision="main"),
+        "follows-stable: follows-old": declaring(revision="stable"),
         "removes-dev: v3": {"environments/dev.yaml": None},
     }
     return commits.add(changes).add_snapshot("v1").add_snapshot("v2")

@@ -160,6 +160,22 @@ def test_an_unprotected_checkout_goes_back_only_on_purpose(releases, tmp_path, j
             Job("pins-v2", "v1", {"main": "removes-dev"}, revision="main", pin="v2"),
             "",
         ),
+        "a revision that was withdrawn": (
+            Job("follows-old", "v2", {"main": "follows-stable", "old": "v3", "stable": "v2"}, revision="old"),
+            OUTDATED_FIELD,
+        ),
+        "an outdated revision before a newer one": (
+            Job("follows-old", "v2", {"main": "follows-stable", "old": "v3", "stable": "feature"}, revision="old"),
+            "",
+        ),
+        "an outdated revision before a typo": (
+            Job("follows-old", "v2", {"main": "follows-stable", "old": "v3"}, revision="old"),
+            "",
+        ),
+        "a checkout from before the revision": (
+            Job("v3", "v2", {"main": "follows-stable", "stable": "v2"}, clone=FULL),
+            OUTDATED_FIELD,
+        ),
         "a promoted commit": (Job("v1", "v2", promotion_path="p"), ""),
     },
 )
