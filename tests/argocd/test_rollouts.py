@@ -110,7 +110,7 @@ def test_an_image_is_promoted_only_after_a_healthy_rollout_and_a_smoke_test(worl
     world.git("checkout", "-q", "main")
 
     assert "Deployment web (ProgressDeadlineExceeded)" in warning_at_timeout(world, f"{world.of('web')} is Degraded")
-    assert "NYL-ATTESTATION-FAILING" in world.reconcile(exits=2).codes
+    assert "NYL-ATTESTATION-FAILING" in world.reconcile(exits=3).codes
     assert verify(world, exits=3).unit("kubernetes")["health"] == "degraded"
     assert "NYL-PROMOTE-NO-EVIDENCE" in world.nyl("promote", "to-prod", exits=2).stderr
 
