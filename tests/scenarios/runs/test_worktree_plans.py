@@ -43,7 +43,7 @@ def test_a_protected_environment_plans_uncommitted_changes_and_pushes_nothing(
 ) -> None:
     before = remote_contents(world)
 
-    plan = world.plan("--worktree", *options, exits=2 if options else 0)
+    plan = world.plan("--worktree", *options)
 
     assert "large" in plan.unit("db")["changes"]
     assert "nyl/dev/observed" not in plan.stderr
