@@ -49,10 +49,10 @@ def world(tmp_path) -> World:
     return copied(tmp_path, stages)
 
 
-def release(world: World, *edited_lines: int, **options) -> str:
+def release(world: World, *edited_lines: int, ends_rollback: bool = False, **options) -> str:
     world.write("page.txt", "\n".join(f"{line}!" if n in edited_lines else line for n, line in enumerate(PAGE)))
     commit = world.commit()
-    world.reconcile(**options)
+    world.reconcile(*["--end-rollback"] * ends_rollback, **options)
     return commit
 
 
@@ -153,13 +153,13 @@ def test_the_deployed_commit_is_promoted_after_a_rollback_and_a_revert(world, de
     roll_back_a_failed_test(world, [dependency])
     world.git("revert", "--no-edit", "HEAD")
     for line in (1, 2):
-        assert release(world, line) == promote(world)["sourceCommit"]
+        assert release(world, line, ends_rollback=True) == promote(world)["sourceCommit"]
     world.reconcile("-e", "staging")
 
 
 def test_a_pass_that_outlives_the_return_of_the_bad_change_clears_nothing(world):
     roll_back_a_failed_test(world, [])
-    assert "has not passed since" in refusal(world, "--revision", release(world, 1))["message"]
+    assert "has not passed since" in refusal(world, "--revision", release(world, 1, ends_rollback=True))["message"]
 
 
 def test_a_pass_is_recorded_again_after_a_late_failure(world):
@@ -229,7 +229,7 @@ def test_a_rollback_restores_the_earlier_record_and_rejects_the_commit_that_it_l
     overridden = follow(world, refusal(world, "--revision", bad, *REASON, path="prod"))
     assert overridden["overriddenRejections"] == [{"environment": "staging", "reason": "TEXT", "sequence": 3}]
 
-    fixed = release(world, 1, 2)
+    fixed = release(world, 1, 2, ends_rollback=True)
     promote(world, "--revision", fixed, *REASON)
     world.reconcile("-e", "staging")
     assert promote(world, path="prod")["sourceCommit"] == fixed
