@@ -312,7 +312,8 @@ def test_a_project_whose_setting_is_false_is_never_asked(shop):
     in_terminal(shop, RECONCILE)
     assert resources(shop) == 1
     shop.reconcile("--source", "HEAD^", exits=(0, 2))
-    assert "NYL-ENVIRONMENT-RESUMED" in in_terminal(shop, RECONCILE).text
+    assert "NYL-ENVIRONMENT-PAUSED" in in_terminal(shop, RECONCILE, exits=2).text
+    assert "NYL-ENVIRONMENT-RESUMED" in in_terminal(shop, f"{RECONCILE} --end-rollback").text
     in_terminal(shop, "teardown -e dev --all")
     assert resources(shop) == 0
 
