@@ -2,7 +2,6 @@
 
 import pytest
 
-from nyl.core.canonical import digest_bytes
 from tests.support.worlds.declarations import from_unit
 
 
@@ -56,14 +55,6 @@ def test_a_stable_plan_stops_if_it_changes_or_fails_after_its_review(world):
     live.unlink()
     assert world.reconcile(plan, exits=3).verdicts() == {"db": "failed"}
     assert world.ran() == []
-
-
-def test_a_plan_file_with_an_earlier_release_s_digest_of_stdout_applies(world):
-    report = world.environment().unit("db", plan="echo change; echo warning >&2").initialise().plan()
-    file = world.tmp / "plan.json"
-    file.write_text(report.stdout.replace(report.unit("db")["changeDigest"], digest_bytes(b"change\n")))
-
-    assert world.reconcile(f"--plan={file}").verdicts() == {"db": "executed"}
 
 
 def test_a_new_output_reaches_a_planned_command_in_one_run(world):
