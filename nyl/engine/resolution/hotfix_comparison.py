@@ -36,6 +36,7 @@ class HotfixComparison:
         self._remote = SourceRemote(workspace)
         self._versions = UnitVersions(workspace, prepared.name, environment_names(snapshot.record))
         self.is_merged = cache(self._is_merged)
+        self.exists = cache(self._remote.has_commit)
         self._merge_base = cache(self._find_merge_base)
         self._commits_between = cache(self._find_commits_between)
         self._lines = cache(self._read_lines)
@@ -76,7 +77,7 @@ class HotfixComparison:
         return compare(base, hotfix, source, between)
 
     def _find_merge_base(self, hotfix: str) -> str | None:
-        if not self._remote.has_commit(hotfix):
+        if not self.exists(hotfix):
             return None
         base = fetch_merge_base(self._remote.refs, hotfix, self._source.tip)
         if base is not None:

@@ -12,6 +12,7 @@ from collections.abc import Collection
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.hotfix_comparison import HotfixComparison
@@ -49,7 +50,10 @@ def override_loss_warnings(
             affected_units.append(description)
     if not affected_units:
         return ()
-    return (_override_warning(prepared, record.source_commit, affected_units),)
+    warning = _override_warning(prepared, record.source_commit, affected_units)
+    if not comparison.exists(record.source_commit):
+        return (replace(warning, fix="nyl cannot read that commit, so check that the source has its changes"),)
+    return (warning,)
 
 
 def hotfix_loss_warnings(

@@ -4,7 +4,7 @@ Suppose that `memory = 2048` was deployed with `--source hotfix/oom`, and that `
 then stops with `unmerged_error`, until the hotfix is merged or the run has `--drop-hotfix COMMIT`.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 
 from msgspec import Struct
 
@@ -31,18 +31,24 @@ class LostHotfix(Struct, frozen=True):
     """The units that would go back."""
     missing: tuple[str, ...]
     """The files and fields that lack an edit. Empty if nyl cannot compare the commit."""
+    unfinished: tuple[str, ...] = ()
+    """The units in which the hotfix started and did not succeed. A part of it may be in effect there."""
 
 
-def lost_hotfixes(outcomes: Mapping[tuple[str, str], UnitOutcomes]) -> tuple[LostHotfix, ...]:
-    """Return the hotfixes that have a missing edit, or cannot be compared. A key is a hotfix's commit and a unit."""
+def lost_hotfixes(outcomes: Mapping[tuple[str, str], UnitOutcomes], unfinished: Set[str]) -> tuple[LostHotfix, ...]:
+    """Return the hotfixes that have a missing edit, or cannot be compared.
+
+    A key of `outcomes` is a hotfix's commit and a unit. `unfinished` has the units whose last execution failed.
+    """
     lost = []
     for hotfix in sorted({commit for commit, _ in outcomes}):
         by_unit = {unit: each for (commit, unit), each in outcomes.items() if commit == hotfix}
         known = [each for each in by_unit.values() if each is not None]
         missing = {name for each in known for name, outcome in each.items() if outcome is EditOutcome.MISSING}
         if missing or len(known) < len(by_unit):
-            units = (unit for unit, each in by_unit.items() if goes_back(each))
-            lost.append(LostHotfix(hotfix, tuple(sorted(units)), tuple(sorted(missing))))
+            units = tuple(sorted(unit for unit, each in by_unit.items() if goes_back(each)))
+            failed = tuple(unit for unit in units if unit in unfinished)
+            lost.append(LostHotfix(hotfix, units, tuple(sorted(missing)), failed))
     return tuple(lost)
 
 
@@ -74,6 +80,8 @@ def _describe(environment: Environment, lost: Sequence[LostHotfix]) -> str:
     sentences = []
     for hotfix in lost:
         sentences.append(f"{environment.name} runs the hotfix {hotfix.commit[:12]}.")
+        if hotfix.unfinished:
+            sentences.append(f"It did not succeed in {enumerated(hotfix.unfinished)}, but may be partly deployed.")
         if hotfix.missing:
             sentences.append(f"The source commit lacks its changes to {enumerated(hotfix.missing)}.")
         else:
@@ -82,9 +90,14 @@ def _describe(environment: Environment, lost: Sequence[LostHotfix]) -> str:
     return " ".join(sentences)
 
 
-def _fix(environment: Environment, lost: Iterable[LostHotfix], reconcile: CommandLine) -> str:
+def _fix(environment: Environment, lost: Sequence[LostHotfix], reconcile: CommandLine) -> str:
     # `with_options` would skip the option if the command already names another hotfix.
     options = (("drop-hotfix", each.commit[:12]) for each in lost)
     dropping = replace(reconcile, options=(*reconcile.options, *options))
     also = " and end the rollback" if reconcile.has("end-rollback") else ""
-    return Sentence(f"to keep the hotfix, {keeping_step(environment)}; to deploy without it{also}, run ", dropping)
+    if not any(each.missing for each in lost):  # No one can merge a commit that is gone.
+        return Sentence(f"check that the source has the hotfix's changes; to deploy it{also}, run ", dropping)
+    keeping = keeping_step(environment)
+    if any(each.unfinished for each in lost):
+        keeping = f"correct it, then {keeping}"
+    return Sentence(f"to keep the hotfix, {keeping}; to deploy without it{also}, run ", dropping)

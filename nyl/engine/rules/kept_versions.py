@@ -37,7 +37,7 @@ def kept_version(
             return KeptVersion(pause.current_commit, is_paused=True, is_complete=True)
         commit = unit.source_commit if unit else pause.restored_commit
         return KeptVersion(commit, is_paused=True, is_complete=False)
-    # Squashing a hotfix into a followed branch causes no run, so its record can outlast its commit.
+    # A pipeline may skip the run of a squashed hotfix, which has no changes. Its record can then outlast its commit.
     if not environment.source.promotion_path:
         return None
     # The units that --unit left out would get a version that was never promoted.

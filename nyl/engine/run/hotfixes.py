@@ -15,6 +15,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.hotfix_comparison import HotfixComparison
 from nyl.engine.resolution.positions import SourceAncestry
+from nyl.engine.rules.attempts import has_attempt, may_exist
 from nyl.engine.rules.hotfixes import LostHotfix, UnitOutcomes, lost_hotfixes
 from nyl.engine.rules.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit, SourceOverride
@@ -48,7 +49,8 @@ def find_hotfixes(
     remembered = _current_names(ledger, record.hotfix_units if record else ())
     if (override is None and not remembered) or prepared.environment.allow_unprotected_source:
         return Hotfixes()
-    commits = {name: document.source_commit for name, document in ledger.recorded.items() if document.unit.uid}
+    started = {name: each for name, each in ledger.recorded.items() if may_exist(each, ledger.observed_of(name))}
+    commits = {name: document.source_commit for name, document in started.items()}
     if prepared.source.override is not None:  # A person has chosen this commit with --source.
         return Hotfixes(protected={name: commits[name] for name in remembered & commits.keys()})
 
@@ -73,7 +75,8 @@ def find_hotfixes(
     # The ownership set is that of the override's commit.
     new_units = (work & prepared.units.keys()) - left_out - _current_names(ledger, record.ownership if record else ())
     outcomes |= _outcomes_of_removals(comparison, override, new_units)
-    return Hotfixes(lost_hotfixes(outcomes), protected)
+    unfinished = {name for name in unmerged if has_attempt(started[name], ledger.observed_of(name))}
+    return Hotfixes(lost_hotfixes(outcomes, unfinished), protected)
 
 
 def _outcomes_of_removals(

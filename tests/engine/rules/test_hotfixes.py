@@ -18,7 +18,7 @@ MADE, REWRITTEN, MISSING = ({"main.tf": outcome} for outcome in EditOutcome)
     },
 )
 def test_a_hotfix_is_lost_if_an_edit_is_missing_or_unknown(db, web, lost):
-    assert lost_hotfixes({("h", "db"): db, ("h", "web"): web, ("other", "app"): MADE}) == lost
+    assert lost_hotfixes({("h", "db"): db, ("h", "web"): web, ("other", "app"): MADE}, set()) == lost
 
 
 @table("dropped, left", {"none": ((), ["aaa", "bbb"]), "abbreviated": (("aa",), ["bbb"]), "both": (("a", "b"), [])})

@@ -7,8 +7,8 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.sources import Source
 from nyl.engine.rules.hotfix_edits import EditOutcome
 from nyl.engine.run.hotfixes import Hotfixes, find_hotfixes
-from nyl.state.model.documents import EnvironmentRecord, SourceOverride
-from tests.engine.builders import desired, environment
+from nyl.state.model.documents import Attempts, EnvironmentRecord, SourceOverride
+from tests.engine.builders import desired, environment, observed, receipt
 from tests.engine.promotion.records import promoted
 from tests.engine.rules.tables import table
 
@@ -28,7 +28,8 @@ def find(commit="hotfix", override=OVERRIDE, source=None, work=("db",), declared
     )
     ledger = SimpleNamespace(
         snapshot=SimpleNamespace(environment_record=record),
-        recorded={"db": desired(source_commit=commit)},
+        recorded={"db": desired(source_commit=commit, attempts=facts.get("attempts"))},
+        observed_of=lambda _: facts.get("observed", observed(receipt=receipt())),
         renames=facts.get("renames", {}),
         is_held=facts.get("held", ()).__contains__,
     )
@@ -63,6 +64,7 @@ def find(commit="hotfix", override=OVERRIDE, source=None, work=("db",), declared
         "--source": ({"source": Source("v3", override="v3"), "remembered": ("db",)}, False, True),
         "an ordinary run": ({"override": None}, False, False),
         "another unit is remembered": ({"override": None, "remembered": ("web",)}, False, False),
+        "a new unit that never started": ({"observed": None, "attempts": Attempts()}, False, False),
         "no work": ({"work": ()}, False, False),
         "merged": ({"commit": "merged"}, False, False),
         "remembered and merged": ({"commit": "merged", "remembered": ("db",)}, False, False),
@@ -88,6 +90,11 @@ def test_only_an_unmerged_hotfix_of_a_changing_unit_is_compared(facts, is_lost, 
 )
 def test_a_unit_that_a_hotfix_lacks_is_compared_too(facts, is_lost):
     assert bool(find(work=("cron",), declared=("db", "cron"), **facts).lost) is is_lost
+
+
+def test_a_hotfix_that_started_and_has_no_receipt_is_unfinished():
+    [succeeded], [failed] = find().lost, find(observed=None, attempts=Attempts(started=True)).lost
+    assert (succeeded.unfinished, failed.unfinished) == ((), ("db",))
 
 
 def test_a_unit_is_remembered_until_it_runs_from_another_commit():

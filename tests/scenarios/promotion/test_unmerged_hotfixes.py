@@ -104,16 +104,58 @@ def test_a_job_compares_the_lines_as_its_plan_predicts(fixed, change, code, dept
     assert (run.codes, fixed.ran()) == ({code} if code else set(), [] if code == STOP else ["db"])
 
 
+def prune_hotfix(world):
+    world.git("push", "origin", ":hotfix")
+    world.git("gc", "-q", "--prune=now", cwd=world.origin)
+
+
+def test_a_reconciled_squash_needs_the_hotfix_no_more_and_can_be_restored(fixed):
+    squashed = configure(fixed, 2048).commit()
+    prune_hotfix(fixed)
+    fixed.reconcile(cwd=fixed.clone("job", "--depth=1"))
+    configure(fixed, 2048, "v2").commit()
+    job = fixed.clone("next-job")
+    assert (fixed.reconcile(cwd=job).codes, fixed.ran()) == (set(), ["db"])
+    fixed.nyl("rollback", "-e", "dev", "--yes", cwd=job)
+    assert fixed.stored("desired/environment.yaml", "desired")["sourceCommit"] == squashed
+
+
+def test_a_reconcile_in_a_checkout_of_the_hotfix_keeps_the_protection(fixed):
+    fixed.git("switch", "-q", "hotfix")
+    fixed.reconcile()
+    fixed.git("switch", "-q", "main")
+    assert fixed.reconcile(exits=2).codes == {STOP}
+
+
+def test_a_failed_hotfix_is_reported_as_partly_deployed(released):
+    released.git("switch", "-qC", "hotfix")
+    declare_db(released, script="exit 1").commit(branch="hotfix")
+    released.git("switch", "-q", "main")
+    released.reconcile("--source", "hotfix", exits=3)
+    stopped = released.nyl("reconcile", "-e", "dev", exits=2).stderr
+    assert "did not succeed in db" in " ".join(stopped.split())
+    released.nyl(*printed_reconcile(stopped))
+
+
+@pytest.mark.parametrize("unit", ["db", "patch"])
+def test_a_hotfix_that_never_started_stops_nothing(released, unit):
+    released.git("switch", "-qC", "hotfix")
+    released.unit(unit, idempotent=True, command=["no-such-program"]).commit(branch="hotfix")
+    released.git("switch", "-q", "main")
+    released.reconcile("--source", "hotfix", exits=3)
+    configure(released, image="v2").commit()
+    assert STOP not in released.reconcile().codes
+
+
 def test_a_hotfix_whose_commit_is_gone_stops_only_a_change_of_its_unit(fixed):
     configure(fixed, 2048).commit()
-    fixed.git("push", "origin", ":hotfix")
-    fixed.git("gc", "-q", "--prune=now", cwd=fixed.origin)
+    prune_hotfix(fixed)
     assert "unmergedHotfixes" not in fixed.plan(cwd=fixed.clone("plan")).environment()
     configure(fixed, 2048, "v2").commit()
     job = fixed.clone("job")
     stopped = fixed.nyl("reconcile", "-e", "dev", cwd=job, exits=2).stderr
-    assert "nyl cannot read that commit" in stopped
-    fixed.nyl(*printed_reconcile(stopped), cwd=job)
+    assert ("nyl cannot read that commit" in stopped, "merge it" in stopped) == (True, False)
+    assert "merge it" not in fixed.nyl(*printed_reconcile(stopped), cwd=job).stderr
 
 
 @table(
