@@ -21,7 +21,8 @@ def merged(world):
 def test_a_step_with_default_inputs_names_the_option_that_continues(world, runner, merged):
     stopped = runner(push(merged)).run_action(command="reconcile", environment="dev")
     assert (stopped.step("run").code, world.ran()) == (2, [])
-    assert "from a terminal with `--end-rollback`" in stopped.step("run").summary
+    assert "`nyl reconcile -e dev --end-rollback` in a terminal" in stopped.step("run").summary
+    assert "no units" not in stopped.text
 
 
 @pytest.mark.parametrize("selection", SELECTIONS.values(), ids=list(SELECTIONS))

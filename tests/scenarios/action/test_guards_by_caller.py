@@ -252,11 +252,6 @@ def add_flag(stop):
     assert set(stop.run_printed("reconcile").split()) > set(stop.line.split())
 
 
-def add_flag_in_terminal(stop):
-    [flag] = set(re.findall(r"from a terminal with `([^`]+)`", stop.output))
-    terminal(stop.github, f"{stop.line} {flag}")
-
-
 def add_input(stop):
     [approval] = set(re.findall(r"with the action's `approve: ([^`]+)`", stop.output))
     handwritten(stop.github, stop.line, approve=approval)
@@ -289,7 +284,7 @@ CALLERS = (terminal, other_ci, handwritten, generated)
 # None marks a caller that does not meet the guard. Another CI is exempt from the question before a loss, as the last
 # test shows. The generated workflows tear down only named units. A job on GitHub has a new clone, so none is outdated.
 TABLE = {
-    "pause": (PAUSE, yes, add_flag, add_flag_in_terminal, nyl_approve),
+    "pause": (PAUSE, yes, add_flag, add_flag, nyl_approve),
     "unmerged hotfix": (HOTFIX, add_flag, add_flag, add_flag, nyl_approve),
     "interrupted teardown": (INTERRUPTION, tear_down, tear_down, tear_down, nyl_operate),
     "failed test": (FAILED_TEST, repeat, repeat, repeat, repeat),
