@@ -23,7 +23,7 @@ from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection
-from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
+from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind
 from nyl.engine.model.selectors import units_by_environment
 from nyl.engine.planning.driver_plans import collect_driver_plans
 from nyl.engine.planning.plannables import plannable_teardowns
@@ -41,9 +41,9 @@ from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import owned_kinds
 from nyl.engine.rules.repeat_commands import redeploy_command
-from nyl.engine.rules.requested_teardowns import TeardownOptions, rejected_teardowns
+from nyl.engine.rules.requested_teardowns import TeardownOptions, rejected_teardowns, skipped_teardowns
 from nyl.engine.rules.teardown import TeardownPermissions, queued_deletions
-from nyl.project.resources import Enforcement, Environment
+from nyl.project.resources import Environment
 from nyl.state.model.documents import TeardownRequested
 
 _NO_PERMISSIONS = TeardownPermissions()
@@ -120,6 +120,8 @@ def _plan_environment(
     # 4. Make a row from each decision. `leaving` would explain why the source no longer selects a unit, which does not
     # apply to a request. `shown` then adds the driver's plan, or its error, to the row.
     rows = [row for row in planned_deletions(deletions, leaving={}).values() if named is None or row.unit in named]
+    skipped = skipped_teardowns(deletions.record.decisions)
+    rows = [replace(row, verdict=Action.BLOCKED) if row.unit in skipped else row for row in rows]
     units_to_plan = plannable_teardowns(recorded_units, deletions, rows)
     driver_plans = yield from collect_driver_plans(invocation, recorded_units, units_to_plan)
     rows = [driver_plans.with_plan(row) for row in rows]
@@ -140,7 +142,7 @@ def _plan_environment(
             *wait_warnings,
             *driver_plans.diagnostics,
         ),
-        exit_hints=(Exit.WAITING,) if any(map(_is_held_or_needs_waiver, rows)) else (),
+        exit_hints=(Exit.WAITING,) if any(row.stop for row in rows) else (),
         redeploy=redeploy_command(environment, snapshot),
     )
 
@@ -180,8 +182,3 @@ def _wait_warnings(
     teardown = command("teardown", environment, all=named is None, unit=sorted(named or ()), source=quoted_revision)
     queued = queued_deletions(deletions.record.decisions)
     return [warning for warning in waiting_warnings(environment, deletions, teardown) if warning.unit not in queued]
-
-
-def _is_held_or_needs_waiver(row: UnitReport) -> bool:
-    """Return whether a unit is held, or fails a policy with `enforcement: approval`, which a person must waive."""
-    return row.verdict is Action.HELD or any(result.fails(Enforcement.APPROVAL) for result in row.policies)

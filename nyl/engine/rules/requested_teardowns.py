@@ -83,20 +83,34 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
     unit down only on request, so its status is UNREQUESTED. `nyl teardown --unit db` would have to wait for `app`, so
     this returns `{"db"}`. `app` is left out, because it has no request to drop and must stay marked as leaving.
     """
-    unrequested = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
-    cannot_start = {name for name, decision in decisions.items() if decision.status in _REJECTED}
-    cannot_start.update(denied, unrequested)
-    awaited_consumers = {name: each.others for name, each in decisions.items() if each.status in _WAITS_FOR_CONSUMERS}
-    while True:
-        waiting = {name for name, consumers in awaited_consumers.items() if cannot_start.intersection(consumers)}
-        if waiting <= cannot_start:
-            return frozenset(cannot_start - unrequested)
-        cannot_start |= waiting
+    unrequested = _unrequested(decisions)
+    rejected = {name for name, decision in decisions.items() if decision.status in _REJECTED}
+    return _with_waiting_producers({*rejected, *denied, *unrequested}, decisions) - unrequested
+
+
+def skipped_teardowns(decisions: Mapping[str, TeardownDecision]) -> frozenset[str]:
+    """Return the units that are torn down only if a person names them, and the units that wait for them."""
+    return _with_waiting_producers(_unrequested(decisions), decisions)
 
 
 def unknown_units(named: Set[str], recorded: Mapping[str, DesiredUnit]) -> tuple[str, ...]:
     """Return the sorted names that are not in the state."""
     return tuple(sorted(named - recorded.keys()))
+
+
+def _unrequested(decisions: Mapping[str, TeardownDecision]) -> frozenset[str]:
+    return frozenset(name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED)
+
+
+def _with_waiting_producers(units: Set[str], decisions: Mapping[str, TeardownDecision]) -> frozenset[str]:
+    """Add the units whose teardown waits for that of one of `units`, directly or through others."""
+    awaited_consumers = {name: each.others for name, each in decisions.items() if each.status in _WAITS_FOR_CONSUMERS}
+    found = frozenset(units)
+    while True:
+        waiting = {name for name, consumers in awaited_consumers.items() if found.intersection(consumers)}
+        if waiting <= found:
+            return found
+        found |= waiting
 
 
 def _with_hold_only(document: DesiredUnit, options: TeardownOptions) -> DesiredUnit:

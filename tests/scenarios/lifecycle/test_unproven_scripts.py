@@ -37,9 +37,10 @@ def printed_commands(call: Invocation) -> list[list[str]]:
 
 
 def test_the_script_and_its_producer_stay_and_the_rest_is_torn_down(failed: World) -> None:
-    planned = failed.plan("--teardown", "--all")
+    planned = failed.report("plan", "-e", "dev", "--teardown", "--all", exits=2)
     stopped = failed.report(*ALL, exits=2)
 
+    assert [planned.unit(name)["action"] for name in ("reports", "disk", "web")] == ["blocked", "blocked", "teardown"]
     for call in (planned, stopped, failed.report("status", "-e", "dev", exits=2)):
         assert call.unit("reports")["cause"] == "never-succeeded"
         assert printed_commands(call) == printed_commands(stopped)
