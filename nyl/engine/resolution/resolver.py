@@ -219,6 +219,7 @@ class Resolver:
         self.ledger = ledger
         self._rules = rules or RunRules()
         self._reviewer: Reviewer | None = None
+        self._forecast_reviewer: Callable[[CheckedUnit], ReviewDecision] = lambda _unit: ReviewDecision()
         self._source = source or SourceFacts()
         self._rotated_secrets = rotated
 
@@ -239,6 +240,10 @@ class Resolver:
         """Apply approvals and resolve the approved units again."""
         self._rules = replace(self._rules, approved=approved)
         self.renew(approved)
+
+    def review_forecasts_with(self, reviewer: Callable[[CheckedUnit], ReviewDecision]) -> None:
+        """Set the function that limits the provisional plans of the units that `foresee` resolves."""
+        self._forecast_reviewer = reviewer
 
     def review_with(self, review: Reviewer) -> None:
         """Replace the reviewer and resolve all units again."""
@@ -360,8 +365,9 @@ class Resolver:
         resolution = Resolution(decision, keyed.key, keyed.spec, keyed.inputs)
         skipped_or_blocked = self._resolve_forward_only(unit, resolution)
         if skipped_or_blocked is None:
-            # Unlike `_apply_run_rules`, skip the reviewer. It may run a fingerprint, for which no checkout is open.
-            candidate = self._candidate(unit, keyed.key, keyed.spec, decision)
+            # The reviewer of `_apply_run_rules` may run a fingerprint, for which no checkout is open.
+            review = self._forecast_reviewer(unit)
+            candidate = replace(self._candidate(unit, keyed.key, keyed.spec, decision), review=review)
             return replace(resolution, decision=permit(candidate, self._rules))
         is_blocked_by_lost_history = skipped_or_blocked.key is None
         if is_blocked_by_lost_history:

@@ -44,6 +44,7 @@ if TYPE_CHECKING:  # runs without policies do not import them
 
 NOT_REVIEWED = "not covered by the reviewed plan"
 UNSEEN_TEARDOWN = "no one has seen its teardown"
+_UNKNOWN_STATE = "Terraform's state may have changed since this clone's last pull (--local)"
 _APPROVAL_OF_PLAN = NeededOptions(approval=True, has_plan=True)
 
 
@@ -165,8 +166,7 @@ def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator
     if volumes := permission.volumes.stopped(planned.resources or ()):
         yield Stop(permission.loss_cause, f"it would {loss_text(volumes)}", _APPROVAL_OF_PLAN)
     if doubtful := _describe_changes_to_unknown_state(planned, permission):
-        why = f"it would {doubtful}, and Terraform's state may have changed since this clone's last pull (--local)"
-        yield Stop(Cause.OUTDATED_CLONE, why, _APPROVAL_OF_PLAN)
+        yield Stop(Cause.OUTDATED_CLONE, f"it would {doubtful}, and {_UNKNOWN_STATE}", _APPROVAL_OF_PLAN)
     if permission.destruction_needs_digest and (lost := _describe_losses(planned)):
         # Mention --no-destroy only if the user passed it. Only a rollback and `confirm` guard all volumes.
         is_rollback_or_confirm = permission.volumes is VolumeGuard.ALL
@@ -176,14 +176,31 @@ def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator
 
 def _describe_changes_to_unknown_state(planned: Planned, permission: Permission) -> str:
     """Describe the changes with which a --local run may undo a deployment that its clone has not seen, or return ""."""
-    if permission.known_states is None or planned.state_version in permission.known_states:
+    if not _has_unknown_state(planned, permission):
         return ""
     losses = lost_resources(planned.resources or ())
-    # An empty state has no version, and shows that no one has deployed the unit.
-    if not permission.unknown_state_stops_all or not planned.state_version:
+    if not _stops_any_change(planned, permission):
         return enumerated(losses)
     # Losses come first, because a long list is shortened.
     return enumerated(dict.fromkeys((*losses, *(planned.resources or ()))))
+
+
+def stop_if_changed(planned: Planned, permission: Permission | None) -> Stop | None:
+    """Return the stop that any resource change would meet, for a provisional plan whose inputs may still change."""
+    if permission is None or not _stops_any_change(planned, permission):
+        return None
+    why = f"any change to its resources waits for an approval, because {_UNKNOWN_STATE}"
+    return Stop(Cause.OUTDATED_CLONE, why, _APPROVAL_OF_PLAN)
+
+
+def _has_unknown_state(planned: Planned, permission: Permission) -> bool:
+    return permission.known_states is not None and planned.state_version not in permission.known_states
+
+
+def _stops_any_change(planned: Planned, permission: Permission) -> bool:
+    # An empty state has no version, and shows that no one has deployed the unit.
+    is_deployed = bool(planned.state_version)
+    return permission.unknown_state_stops_all and is_deployed and _has_unknown_state(planned, permission)
 
 
 def _describe_losses(planned: Planned) -> str:
