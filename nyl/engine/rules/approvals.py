@@ -10,7 +10,7 @@ Suppose that `db` has `approval: manual`, and a person passes `--approve prod/db
 The digest is compared later, when the unit's plan exists; see `plan_stops.py` and docs/guide/approvals.md.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -58,10 +58,10 @@ class Approvals(Struct, frozen=True):
         """Whether any approval was given."""
         return self.everything or bool(self.digests)
 
-    @property
-    def without_digest(self) -> frozenset[str]:
-        """The units that are approved by name only."""
-        return frozenset(unit for unit, digest in self.digests.items() if digest is None)
+    def without_digest(self, declared: Iterable[str]) -> frozenset[str]:
+        """Return the units that are approved without a digest: by name, or all `declared` ones with --approve-all."""
+        approved = declared if self.everything else self.digests
+        return frozenset(unit for unit in approved if self.digests.get(unit) is None)
 
 
 def approvals_by_environment(

@@ -60,7 +60,7 @@ class RunRules(Struct, frozen=True):
     may_undo_deployments: bool = False
     """Whether the run uses a local copy of nyl's state, which may be outdated, and has no --source."""
     allowed_to_undo: frozenset[str] = frozenset()
-    """The units that --approve lists without a digest. `may_undo_deployments` does not stop them, with any inputs."""
+    """The units that are approved without a digest. `may_undo_deployments` does not stop them, with any inputs."""
 
     @property
     def selected(self) -> frozenset[str] | None:
