@@ -40,7 +40,7 @@ def _local_command(line: CommandLine) -> CommandLine:
 
 def _local_environment_report(report: EnvironmentReport) -> EnvironmentReport:
     report = replace(report, diagnostics=local_diagnostics(report.diagnostics))
-    if report.continuation is not None:  # the reconcile to run next
+    if report.continuation is not None:  # the command to run next
         report = replace(report, continuation=_local_command(report.continuation))
     incident = report.incident  # a failed deployment; `rollback` has the commands that undo it, and `review` their plan
     if incident is None:

@@ -11,7 +11,9 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import REASON, CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
+from nyl.engine.rules.lifecycle import is_decommissioned, is_interrupted
 from nyl.state.model.documents import Condition
+from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import FailureCategory
 
 
@@ -23,6 +25,17 @@ def retry_command(environment: str, unit: str) -> CommandLine:
 def unchanged_command(environment: str, unit: str) -> CommandLine:
     """Return the command that records that a unit's attempts since its receipt changed nothing."""
     return command("recover", environment, unit=unit, unchanged=True, reason=REASON)
+
+
+def interrupted_teardown_of_all(snapshot: StateSnapshot, units: Iterable[str]) -> CommandLine | None:
+    """Return `nyl teardown --all` if that command was interrupted at one of the units, or None.
+
+    An interrupted run records only the teardowns that it has started, so a reconcile would leave the other units.
+    """
+    documents = (snapshot.desired[unit] for unit in units)
+    if any(is_interrupted(document) and is_decommissioned(document) for document in documents):
+        return command("teardown", snapshot.environment, all=True)
+    return None
 
 
 def after_revert_step(environment: str, unit: str) -> str:

@@ -14,6 +14,7 @@ from msgspec import Struct, field
 import nyl
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import Diagnostic
+from nyl.core.sentences import CommandLine
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.environment_lookup import state_of
@@ -65,6 +66,8 @@ class StateChange(Struct, frozen=True):
     details: Mapping[str, Any] = {}
     """Report details in addition to the commits."""
     diagnostics: tuple[Diagnostic, ...] = ()
+    continuation: CommandLine | None = None
+    """The command to suggest next, if it is not a reconcile."""
 
 
 Decide = Callable[[StateSnapshot, Actor], StateChange]
@@ -130,7 +133,7 @@ def build_report(operation: StateOperation, snapshot: StateSnapshot, change: Sta
     environment_report = replace(
         build_section(operation.environment, snapshot, landed),
         diagnostics=change.diagnostics,
-        continuation=continuing_command(snapshot),
+        continuation=change.continuation or continuing_command(snapshot),
         started_rollback=finish_rollback_command(snapshot),
     )
     return Report(
