@@ -12,17 +12,20 @@ if TYPE_CHECKING:
 _OBJECTS_BETWEEN_COLLECTIONS = 200_000
 
 
-def main(arguments: Sequence[str] | None = None, seen_lookup: "SeenLookup | None" = None) -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Run a command line (default: `sys.argv`) and return its exit code. Never raises.
 
-    Signals are ignored once the result is known, so the process should exit afterwards. With `seen_lookup`, a
-    reconcile loses only the data that a person has seen in a plan.
+    Signals are ignored once the result is known, so the process should exit afterwards.
     """
     if arguments is None:
         _ensure_utf8()
-    words = list(sys.argv[1:] if arguments is None else arguments)
+    return run_command_line(sys.argv[1:] if arguments is None else arguments)
+
+
+def run_command_line(arguments: Sequence[str], seen_lookup: "SeenLookup | None" = None) -> int:
+    """Run a command line like `main`. With `seen_lookup`, a reconcile loses only data that a person saw in a plan."""
     try:
-        return _run(words, seen_lookup)
+        return _run(list(arguments), seen_lookup)
     finally:
         _prepare_exit()
 

@@ -142,9 +142,9 @@ def run_with_reports(
 
 def run_nyl(arguments: tuple[str, ...], seen_lookup: "SeenLookup | None" = None) -> Exit:
     """Run a nested command, such as `("plan", "--environment=dev")`, in this process."""
-    from nyl.cli.main import main
+    from nyl.cli.main import run_command_line
 
-    return Exit(main(arguments, seen_lookup))
+    return Exit(run_command_line(arguments, seen_lookup))
 
 
 def final_exit_code(inputs: ActionInputs, files: ReportFiles, published_exit_code: Exit) -> Exit:
