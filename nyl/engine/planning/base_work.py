@@ -168,8 +168,12 @@ class _Comparison:
             return _Origin.UNKNOWN
         old_settings = workspace.project_at(self._base).environments.get(environment)
         new_settings = workspace.worktree.environments[environment]
-        if old_settings is None or old_settings.state != new_settings.state:
-            return _Origin.PULL_REQUEST  # It adds the environment, or changes the location of its state.
+        if old_settings is None:
+            return _Origin.PULL_REQUEST  # It adds the environment.
+        if old_settings.state != new_settings.state:
+            # The plan has read another state than the base's, so it cannot show which work was already waiting.
+            trace_error(f"Cannot compare {environment}, because the pull request changes the location of its state.")
+            return _Origin.UNKNOWN
         if old_settings.source != new_settings.source:
             if old_settings.source.promotion_path:
                 trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")

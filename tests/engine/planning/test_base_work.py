@@ -153,3 +153,10 @@ def test_an_attestation_that_a_deployment_left_pending_is_on_the_base(tmp_path: 
     base = world.unit("db", script=": v2").commit()
     world.reconcile()
     assert warnings_on_base(world, base) == {"NYL-ATTESTATION-PENDING": True}
+
+
+def test_work_cannot_be_compared_if_the_pull_request_moves_the_state(world: World) -> None:
+    base = world.write("VERSION", "2").commit()
+    assert origins(world, base) == {"db": "base", "app": "base"}
+    world.environment(state={"desiredRef": "moved-desired", "observedRef": "moved-observed"}).write("NEWS", "Moved")
+    assert set(origins(world, base).values()) == {"unknown"}
