@@ -173,7 +173,7 @@ class OwnInputs(Struct, frozen=True):
             unit.rendered.kind,
             key,
             lambda values: self.digest(unit, values),
-            reports_digest=unit.reports_digest,
+            has_plan=unit.has_plan,
             spec_digest=canonical.digest(self.promotions.spec(unit)),
             references=references,
             # A script's plan may differ each time. An equal execution key is enough, except with `bind: plan`.

@@ -73,7 +73,7 @@ def test_a_changed_assumption_covers_only_creations_and_updates(previewed, provi
     resources = None if previewed is None else _changes(previewed)
     preview = _Preview(provisional_values=provisional)
     entry = ReviewedUnit("Any", Action.BLOCKED, inputs_digest="a", resources=resources, may_run=True, preview=preview)
-    review = review_execution(entry, "Any", "key", lambda _: "a", reports_digest=True, references={"/id": "new"})
+    review = review_execution(entry, "Any", "key", lambda _: "a", has_plan=True, references={"/id": "new"})
     assert _covered(review.limit) == covered
 
 
@@ -277,7 +277,7 @@ def _result(review):
 
 
 @table(
-    "entry, with_digest, without_digest",
+    "entry, with_plan, without_plan",
     {
         "unchanged": (PLANNED, LIMIT, None),
         "awaiting approval": (replace(PLANNED, action=Action.AWAIT_APPROVAL), LIMIT, None),
@@ -298,12 +298,12 @@ def _result(review):
         "waits for a producer, and its files changed": (replace(PREVIEWED, inputs_digest="old"), REFUSED, REFUSED),
     },
 )
-def test_a_unit_starts_only_with_its_reviewed_inputs(entry, with_digest, without_digest):
+def test_a_unit_starts_only_with_its_reviewed_inputs(entry, with_plan, without_plan):
     reviews = (
-        review_execution(entry, "Any", "key", lambda _: "own", reports_digest=reports, spec_digest="spec")
-        for reports in (True, False)
+        review_execution(entry, "Any", "key", lambda _: "own", has_plan=has_plan, spec_digest="spec")
+        for has_plan in (True, False)
     )
-    assert list(map(_result, reviews)) == [with_digest, without_digest]
+    assert list(map(_result, reviews)) == [with_plan, without_plan]
 
 
 @table(
@@ -314,7 +314,7 @@ def test_a_unit_starts_only_with_its_reviewed_inputs(entry, with_digest, without
     },
 )
 def test_unknown_inputs_do_not_count_as_unchanged(entry):
-    assert review_execution(entry, "Any", "key", lambda _: None, reports_digest=True, spec_digest="spec").refusal
+    assert review_execution(entry, "Any", "key", lambda _: None, has_plan=True, spec_digest="spec").refusal
 
 
 TEARDOWN = ReviewedUnit("Any", Action.TEARDOWN, change_digest="change", inputs_digest=incarnation_digest(desired()))
@@ -393,7 +393,7 @@ def test_a_fingerprint_is_evaluated_with_the_previewed_values():
     entry = replace(PREVIEWED, preview=_Preview(fingerprint_values={"/id": "assumed"}))
     digests = {"assumed": "own", "real": "other"}
     review = review_execution(
-        entry, "Any", "key", lambda values: digests[values["/id"]], reports_digest=False, references={"/id": "real"}
+        entry, "Any", "key", lambda values: digests[values["/id"]], has_plan=False, references={"/id": "real"}
     )
     assert review == ReviewDecision()
 

@@ -58,3 +58,19 @@ def test_nyl_compares_an_approved_digest_for_a_driver_that_does_not(tmp_path: Pa
     project.move("c")
     assert project.reconcile("--approve", f"db={digest}", exits=2).unit("db")["cause"] == "plan-differs"
     assert zone(project) == "c"
+
+
+def test_a_plan_file_limits_a_driver_that_compares_no_digest(tmp_path: Path) -> None:
+    project = deployed(tmp_path, "UncheckedDisk")
+    project.disk(zone="b", kind="UncheckedDisk").commit()
+    plan = tmp_path / "plan.json"
+    project.move("b")
+    project.nyl("plan", "-e", "dev", "--preview", "--report", f"json:{plan}")
+
+    project.move("c")
+    assert project.reconcile("--plan", str(plan), exits=2).unit("db")["cause"] == "outside-plan"
+    assert zone(project) == "c"
+
+    project.nyl("plan", "-e", "dev", "--preview", "--report", f"json:{plan}")
+    project.reconcile("--plan", str(plan))
+    assert zone(project) == "b"
