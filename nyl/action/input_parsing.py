@@ -16,6 +16,7 @@ from nyl.core.clock import parse_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.github.comments import LONGEST_KEY
+from nyl.report.approved_stops import ApprovedStops, unit_approvals
 
 PREFIX = "NYL_ACTION_"
 _Value = TypeVar("_Value")
@@ -27,6 +28,7 @@ _COMMANDS_WITH_REASON = (Command.RECONCILE, Command.TEARDOWN, Command.ATTEST, Co
 def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
     """Parse the inputs. Raises NYL-ACTION-INPUT with all invalid ones."""
     reader = _Reader(environ, Problems())
+    approvals = reader.text("approve").split()
     inputs = ActionInputs(
         reader.value("command", Command, Command.PLAN, _choices(Command)),
         environments=reader.words("environment"),
@@ -36,7 +38,8 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         working_directory=reader.text("working-directory") or ".",
         comment=reader.value("comment", CommentMode, CommentMode.AUTO, _choices(CommentMode)),
         comment_key=reader.text("comment-key"),
-        approve=tuple(reader.text("approve").split()),
+        approve=unit_approvals(approvals),
+        approved_stops=ApprovedStops.parse(approvals),
         allow_teardown=reader.flag("allow-teardown", False),
         allow_teardown_of=reader.words("allow-teardown-of"),
         summary=reader.flag("summary", True),
@@ -148,7 +151,7 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
         ("pipelines", inputs.pipelines, Command.SELECT_PIPELINES),
         ("omitted-pipelines", inputs.omitted_pipelines, Command.RECONCILE),
         ("require-stages-for", inputs.require_stages_for, Command.WAIT),
-        ("approve", inputs.approve, Command.RECONCILE, Command.TEARDOWN),
+        ("approve", inputs.approve or inputs.approved_stops.entries, Command.RECONCILE, Command.TEARDOWN),
         ("require-review", inputs.require_review, Command.RECONCILE),
         ("compare-values", inputs.compare_values is CompareValues.IF_REVIEWED, Command.RECONCILE, Command.OPERATE),
         ("approve-workflow", inputs.approve_workflow, Command.PLAN, Command.RECONCILE),

@@ -9,6 +9,8 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
+from nyl.report.approved_stops import ApprovedStops
+
 DEPLOY_OPERATION = "deploy"
 """The operation that deploys a chosen commit instead of the environment's source."""
 
@@ -102,6 +104,8 @@ class ActionInputs:
     fail_on_unplanned: bool = False
     plan_file: str = ""
     approve: tuple[str, ...] = ()
+    """The entries of the input `approve` that approve units. `approved_stops` has the others."""
+    approved_stops: ApprovedStops = ApprovedStops()
     approve_plan: bool = False
     allow_teardown: bool = False
     allow_teardown_of: tuple[str, ...] = ()
@@ -156,6 +160,11 @@ class ActionInputs:
     def deploys_chosen_version(self) -> bool:
         """Whether the step plans or applies a chosen version, with the operation `deploy` or `rollback`."""
         return self.operation_name == DEPLOY_OPERATION or self.is_rollback
+
+    @property
+    def has_approvals(self) -> bool:
+        """Whether the input `approve` or `approve-plan` is set."""
+        return bool(self.approve or self.approved_stops.entries or self.approve_plan)
 
     @property
     def has_single_environment(self) -> bool:

@@ -172,13 +172,14 @@ def with_approval_steps(
     context = markdown_context(process.environ)
     branch_hint = from_branch(context, url, context.branch)
     planned = planned_units(inputs, with_plan_texts=True) if inputs.plan_file else {}
+    stops = inputs.approved_stops.entries
     instructions = list[str]()
     all_waiting = list[WaitingUnit]()
     for environment, section in document["environments"].items():
         if waiting := list(waiting_units(section["units"], planned.get(environment, {}))):
-            instructions.append(approval_steps(url, environment, waiting, branch_hint))
+            instructions.append(approval_steps(url, environment, waiting, branch_hint, stops))
             all_waiting += waiting
-            _print_approval_notice(url, environment, waiting, branch_hint)
+            _print_approval_notice(url, environment, waiting, branch_hint, stops)
     return _with_instructions_and_plans(inputs, step, "\n\n".join(instructions), all_waiting, process)
 
 
@@ -187,14 +188,18 @@ def _has_waiting_units(document: Document) -> bool:
     return any(unit for section in sections for unit in waiting_units(section["units"], planned={}))
 
 
-def _print_approval_notice(url: str, environment: str, waiting: Sequence[WaitingUnit], branch_hint: str) -> None:
+def _print_approval_notice(
+    url: str, environment: str, waiting: Sequence[WaitingUnit], branch_hint: str, stops: Sequence[str]
+) -> None:
     digests = digests_input(waiting)
     text = f"Review the plans in the job summary, then run {workflow_name(url)}{branch_hint} for {environment}"
-    text += f" with the digests {digests}" if digests else "."
+    text += f" with the digests {' '.join([*stops, digests])}" if digests else "."
     write_out(f"{workflow_command('notice', text, title=Code.APPROVAL_MISSING.value)}\n")
 
 
-def with_resume_steps(inputs: ActionInputs, step: StepReport, environment: str, process: Surroundings) -> StepReport:
+def with_resume_steps(
+    inputs: ActionInputs, step: StepReport, document: Document, environment: str, process: Surroundings
+) -> StepReport:
     """Explain how to end an environment's pause, and which change digests to approve with it."""
     from nyl.report.markdown.deploy_steps import resume_steps
 
@@ -206,7 +211,9 @@ def with_resume_steps(inputs: ActionInputs, step: StepReport, environment: str, 
     # A plan file without the pause was made before the rollback. Its digests are outdated, so they are left out.
     if inputs.plan_file and planned_section(inputs, environment).pause is not None:
         units += paused_units(planned_units(inputs, with_plan_texts=True)[environment])
-    instructions = resume_steps(environment, units, markdown_context(process.environ))
+    # Keep the approved hotfixes, or the next run would stop at them again.
+    stops = replace(inputs.approved_stops, pause=document["environments"][environment]["pause"]["run"])
+    instructions = resume_steps(environment, stops, units, markdown_context(process.environ))
     return _with_instructions_and_plans(inputs, step, instructions, units, process)
 
 

@@ -42,7 +42,7 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
     if inputs.command is Command.RECONCILE:
         from nyl.cli.action.pauses import with_consents
 
-        # The reconcile stops at a rollback's pause or an unmerged hotfix, unless a person has approved its plan.
+        # The reconcile stops at a rollback's pause or an unmerged hotfix, unless a person has approved that.
         inputs = with_consents(inputs, process)
     # A reviewer's approval also covers the plan file. Copy its digests last, because `with_review` treats the digests
     # in `inputs.approve` as entered by a person.

@@ -36,6 +36,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Incident
 from nyl.engine.rules.next_steps import DIGEST, ROLLBACK_REASON
+from nyl.report.approved_stops import ApprovedStops
 from nyl.report.markdown.escape import code, linked
 from nyl.report.markdown.run_details import MarkdownContext
 from nyl.report.markdown.workflow_approvals import from_branch, workflow_name
@@ -154,12 +155,13 @@ class WorkflowChooser:
             prefix = f"{line.environment}/" if self.has_several_environments else ""
             inputs = [f"`{option}: {prefix + value if value else 'true'}`" for option, value in approvals]
             return f"the workflow that deploys {code(line.environment)}, with the action's {enumerated(inputs)}"
+        hotfixes = ApprovedStops(hotfixes=tuple(line.values("drop-hotfix"))).entries
         # `line.digests`, such as `db=sha256:...`, limit the approval to the changes that the reader has seen.
         if line.digests and self._has_inputs(workflow_name(url), {"digests"}):
-            return self._describe_workflow(url, environment=line.environment, digests=" ".join(line.digests))
-        if line.has("allow-teardown") or line.has("allow-teardown-of"):
-            return self._describe_workflow(url, environment=line.environment, teardown="true")
-        return self._describe_workflow(url, environment=line.environment)
+            digests = " ".join([*hotfixes, *line.digests])
+            return self._describe_workflow(url, environment=line.environment, digests=digests)
+        teardown = "true" if line.has("allow-teardown") or line.has("allow-teardown-of") else ""
+        return self._describe_workflow(url, environment=line.environment, digests=" ".join(hotfixes), teardown=teardown)
 
     def _deploys_to_another_stage(self, line: CommandLine, options: set[str]) -> bool:
         """Return whether a `deploy` or `rollback` suggests --source for another environment, as to build a hotfix."""

@@ -110,7 +110,7 @@ def test_a_rollback_lasts_until_its_fix_is_approved(world, github):
     assert "`operation: reapply`, `environment: production`, `unit: <unit>`" in result
     assert result.count("`environment: production`") == 2
     assert result.index("`old` will be torn down") < result.index("`digests:")
-    [digest] = re.findall(r"`environment: production`, `digests: (old=\S+)`", result)
+    [digest] = re.findall(r"`environment: production`, `digests: (pause:\S+ old=\S+)`", result)
     assert github.dispatch("nyl-approve", environment="production", digests=digest), github.log
     assert live(world) == "v3"
 

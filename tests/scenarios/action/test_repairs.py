@@ -138,8 +138,8 @@ def test_a_merge_removes_a_hotfix_only_with_an_approval(world, github, is_review
     assert github.merge() is is_reviewed, github.log
     if not is_reviewed:
         assert live(world) == "fixed"
-        assert re.search(r"to deploy without it, run the \[`nyl-approve`\]\S+ workflow", summary(github))
-        assert github.dispatch("nyl-approve", environment="staging"), github.log
+        [digests] = re.findall(r"to deploy without it, run the \[`nyl-approve`.*`digests: (\S+)`", summary(github))
+        assert github.dispatch("nyl-approve", environment="staging", digests=digests), github.log
     assert live(world) == "v1"
 
 
