@@ -1,4 +1,4 @@
-"""Limit the re-run of an operation or a manual promotion to finishing the work of its earlier attempts.
+"""Limit the re-run of an operation, teardown, approval or manual promotion to finishing its earlier attempts' work.
 
 Suppose that a run tears `db` down on Monday, and a merge creates it again on Tuesday. "Re-run all jobs" on Wednesday
 would repeat Monday's form, and destroy the new `db`. It therefore stops if another run has changed the environment.
@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from nyl.action.github_run import open_workspace
-from nyl.action.inputs import ActionInputs
+from nyl.action.inputs import ActionInputs, Command
 from nyl.action.operations.rerun_rules import Rerun
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -34,6 +34,19 @@ def check_operation(environment: str, process: Surroundings) -> None:
     store = state_of(open_workspace(process), environment)
     if snapshot := _read_state(store):
         _checked_attempts(store, snapshot, context)
+
+
+def checked_step(inputs: ActionInputs, process: Surroundings) -> ActionInputs:
+    """Check a step that has no operation, and return its inputs. Raises NYL-SOURCE-SUPERSEDED like an operation."""
+    if inputs.command is Command.PROMOTE:
+        return checked_promotion(inputs, process)
+    context = ActionsContext.from_environ(process.environ)
+    is_manual_run = context is not None and context.event == WORKFLOW_DISPATCH
+    # Any other reconcile only follows its source, and the engine checks that the commit is not outdated.
+    if inputs.command is Command.TEARDOWN or (is_manual_run and inputs.has_approvals):
+        for environment in inputs.environments:
+            check_operation(environment, process)
+    return inputs
 
 
 def checked_promotion(inputs: ActionInputs, process: Surroundings) -> ActionInputs:

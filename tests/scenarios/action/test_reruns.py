@@ -3,6 +3,7 @@
 import pytest
 
 from tests.scenarios.action.test_deploy_operation import deploy, live, release, start, summary
+from tests.support.actions.events import push
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import pipeline
@@ -94,3 +95,37 @@ def test_a_promotion_finishes_its_own_version_until_another_one_follows(world, g
     pipeline.release(world, "v4")
     assert_superseded(world, github)
     assert_superseded(world, github, kept=2)
+
+
+@pytest.mark.long
+def test_an_approval_can_be_retried_until_another_run_changes_the_environment(world, github):
+    ready = world.tmp / "ready"
+    world.environment().unit("app", script=f"test -e {ready}", teardown=["true"], idempotent=True, approval="manual")
+    start(world)
+    assert not github.dispatch("nyl-approve", environment="dev")
+    ready.touch()
+    assert github.rerun(), github.log
+
+    world.nyl("teardown", "-e", "dev", "--unit", "app", "--reason", "Test", "--approve", "app", "--yes")
+    assert_superseded(world, github)
+
+
+def test_a_teardown_step_can_be_retried_until_its_unit_is_recreated(world, runner):
+    ready = world.tmp / "ready"
+    world.environment().unit("db", teardown=["test", "-e", str(ready)], idempotent=True).initialise().reconcile()
+    event = push(world.git("rev-parse", "HEAD"))
+
+    def tear_down(attempt):
+        step = {"command": "teardown", "environment": "dev", "args": "--unit=db", "reason": "Test"}
+        return runner(event, attempt=attempt).run_action(**step)
+
+    assert tear_down(attempt=1).step("run").code == 3
+    ready.touch()
+    world.nyl("recover", "-e", "dev", "--unit", "db", "--retry", "--reason", "Test", exits=None)
+    retried = tear_down(attempt=2)
+    assert not retried.failed, retried.text
+
+    world.reconcile()
+    refs = world.refs()
+    assert "NYL-SOURCE-SUPERSEDED" in tear_down(attempt=3).step("run").summary
+    assert world.refs() == refs
