@@ -151,7 +151,7 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
         ("pipelines", inputs.pipelines, Command.SELECT_PIPELINES),
         ("omitted-pipelines", inputs.omitted_pipelines, Command.RECONCILE),
         ("require-stages-for", inputs.require_stages_for, Command.WAIT),
-        ("approve", inputs.approve or inputs.approved_stops.entries, Command.RECONCILE, Command.TEARDOWN),
+        ("approve", inputs.lists_approvals, Command.RECONCILE, Command.TEARDOWN),
         ("require-review", inputs.require_review, Command.RECONCILE),
         ("compare-values", inputs.compare_values is CompareValues.IF_REVIEWED, Command.RECONCILE, Command.OPERATE),
         ("approve-workflow", inputs.approve_workflow, Command.PLAN, Command.RECONCILE),

@@ -162,9 +162,9 @@ class ActionInputs:
         return self.operation_name == DEPLOY_OPERATION or self.is_rollback
 
     @property
-    def has_approvals(self) -> bool:
-        """Whether the input `approve` or `approve-plan` is set."""
-        return bool(self.approve or self.approved_stops.entries or self.approve_plan)
+    def lists_approvals(self) -> bool:
+        """Whether the input `approve` is set."""
+        return bool(self.approve or self.approved_stops.entries)
 
     @property
     def has_single_environment(self) -> bool:

@@ -52,14 +52,14 @@ def test_an_upgrade_runs_no_unit_and_keeps_the_whole_pause(world: World, pause: 
     assert reported_pause(world) == pause
 
 
-def test_a_merged_fix_waits_for_nyl_approve(world: World, github: Hosting, pause: dict[str, str]) -> None:
+def test_a_merged_fix_waits_for_nyl_approve(world: World, github: Hosting) -> None:
     declare_app(world, "v3").commit(push=False)
 
     assert not github.merge()
     assert "NYL-ENVIRONMENT-PAUSED" in github.log
     assert world.ran() == []
 
-    assert github.dispatch("nyl-approve", environment="dev", digests=f"pause:{pause['run']}"), github.log
+    assert github.dispatch("nyl-approve", environment="dev"), github.log
     assert world.ran() == ["app", "v3"]
     assert reported_pause(world) is None
 

@@ -42,8 +42,9 @@ def checked_step(inputs: ActionInputs, process: Surroundings) -> ActionInputs:
         return checked_promotion(inputs, process)
     context = ActionsContext.from_environ(process.environ)
     is_manual_run = context is not None and context.event == WORKFLOW_DISPATCH
+    has_approvals = inputs.lists_approvals or inputs.approve_plan
     # Any other reconcile only follows its source, and the engine checks that the commit is not outdated.
-    if inputs.command is Command.TEARDOWN or (is_manual_run and inputs.has_approvals):
+    if inputs.command is Command.TEARDOWN or (is_manual_run and has_approvals):
         for environment in inputs.environments:
             check_operation(environment, process)
     return inputs

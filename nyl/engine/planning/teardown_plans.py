@@ -23,7 +23,7 @@ from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection
-from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind
+from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.model.selectors import units_by_environment
 from nyl.engine.planning.driver_plans import collect_driver_plans
 from nyl.engine.planning.plannables import plannable_teardowns
@@ -43,7 +43,7 @@ from nyl.engine.rules.lifecycle import owned_kinds
 from nyl.engine.rules.repeat_commands import redeploy_command
 from nyl.engine.rules.requested_teardowns import TeardownOptions, rejected_teardowns, skipped_teardowns
 from nyl.engine.rules.teardown import TeardownPermissions, queued_deletions
-from nyl.project.resources import Environment
+from nyl.project.resources import Enforcement, Environment
 from nyl.state.model.documents import TeardownRequested
 
 _NO_PERMISSIONS = TeardownPermissions()
@@ -125,6 +125,7 @@ def _plan_environment(
     units_to_plan = plannable_teardowns(recorded_units, deletions, rows)
     driver_plans = yield from collect_driver_plans(invocation, recorded_units, units_to_plan)
     rows = [driver_plans.with_plan(row) for row in rows]
+    is_waiting = any(row.unit in skipped or _is_held_or_needs_waiver(row) for row in rows)
     if recorded_units.source_commit:  # --source was given
         rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 
@@ -142,7 +143,7 @@ def _plan_environment(
             *wait_warnings,
             *driver_plans.diagnostics,
         ),
-        exit_hints=(Exit.WAITING,) if any(row.stop for row in rows) else (),
+        exit_hints=(Exit.WAITING,) if is_waiting else (),
         redeploy=redeploy_command(environment, snapshot),
     )
 
@@ -182,3 +183,8 @@ def _wait_warnings(
     teardown = command("teardown", environment, all=named is None, unit=sorted(named or ()), source=quoted_revision)
     queued = queued_deletions(deletions.record.decisions)
     return [warning for warning in waiting_warnings(environment, deletions, teardown) if warning.unit not in queued]
+
+
+def _is_held_or_needs_waiver(row: UnitReport) -> bool:
+    """Return whether a unit is held, or fails a policy with `enforcement: approval`, which a person must waive."""
+    return row.verdict is Action.HELD or any(result.fails(Enforcement.APPROVAL) for result in row.policies)

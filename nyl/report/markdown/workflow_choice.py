@@ -161,7 +161,9 @@ class WorkflowChooser:
             digests = " ".join([*hotfixes, *line.digests])
             return self._describe_workflow(url, environment=line.environment, digests=digests)
         teardown = "true" if line.has("allow-teardown") or line.has("allow-teardown-of") else ""
-        return self._describe_workflow(url, environment=line.environment, digests=" ".join(hotfixes), teardown=teardown)
+        # A list without the pause's entry would stop at the pause, but an empty one passes the hotfix too.
+        digests = "" if line.has("end-rollback") else " ".join(hotfixes)
+        return self._describe_workflow(url, environment=line.environment, digests=digests, teardown=teardown)
 
     def _deploys_to_another_stage(self, line: CommandLine, options: set[str]) -> bool:
         """Return whether a `deploy` or `rollback` suggests --source for another environment, as to build a hotfix."""

@@ -16,7 +16,7 @@ from nyl.cli.action import pauses
         ("alert reviewer", True),
         ("alert form", True),
         ("alert form rerun", False),
-        ("alert form approve-plan", False),
+        ("alert form digests", False),
         ("alert reviewer rerun", True),
         ("reviewer form", False),
         ("alert reviewer same-job", False),
@@ -29,8 +29,8 @@ def test_only_a_new_approval_of_a_plan_with_the_alert_resumes(facts, resumes, tm
     plan = tmp_path / "plan.json"
     plan.write_text(json.dumps({"environments": {"dev": {"pause": {"run": "7"}} if "alert" in facts else {}}}))
     mode = OnPause.RESUME if "form" in facts else OnPause.STOP
-    approves = "approve-plan" in facts
-    inputs = ActionInputs(Command.RECONCILE, ("dev",), plan_file=str(plan), on_pause=mode, approve_plan=approves)
+    digests = ("db=sha256:0",) if "digests" in facts else ()
+    inputs = ActionInputs(Command.RECONCILE, ("dev",), plan_file=str(plan), on_pause=mode, approve=digests)
 
     assert ("--resume-pause=7" in pauses.with_consents(inputs, SimpleNamespace(environ={})).arguments) is resumes
 

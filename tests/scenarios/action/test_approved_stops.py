@@ -38,11 +38,10 @@ def approve(github, digests):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("has_digests", [True, False])
-def test_the_approval_of_a_unit_keeps_a_later_hotfix(world, github, first, has_digests):
+def test_the_approval_of_a_unit_keeps_a_later_hotfix(world, github, first):
     world.unit("db", approval="manual").commit(push=False)
     assert not github.merge()
-    digests = printed_digests(github) if has_digests else ""
+    digests = printed_digests(github)
     world.git("checkout", "--detach", "HEAD^")
     deploy_hotfix(world)
 
@@ -72,7 +71,7 @@ def test_the_approval_of_one_pause_keeps_the_next(world, github, first):
 
 
 @pytest.mark.long
-def test_the_printed_inputs_pass_a_hotfix_and_then_a_pause(world, github, first):
+def test_the_printed_inputs_pass_a_hotfix_and_a_pause_together(world, github, first):
     world.reconcile("-e", "staging", "--source", first)
     world.git("checkout", "--detach", first)
     world.git("checkout", "-b", "hotfix")
@@ -81,8 +80,9 @@ def test_the_printed_inputs_pass_a_hotfix_and_then_a_pause(world, github, first)
     world.reconcile("-e", "staging", "--source", hotfix)
 
     assert not github.dispatch("nyl-reconcile")
-    assert not approve(github, printed_digests(github))
-    assert (approve(github, printed_digests(github)), live(world)) == (True, "v2"), github.log
+    assert "workflow with `environment: staging`" in summary(github)
+    assert "`digests:" not in summary(github)
+    assert (approve(github, ""), live(world)) == (True, "v2"), github.log
 
 
 @pytest.mark.long

@@ -137,10 +137,9 @@ def test_resuming_after_a_rollback_passes_despite_other_drift(world, github):
     world.reconcile(exits=2)
     world.reconcile("--source", "HEAD~", "--no-destroy", exits=2)
     consumer(world, "v3").commit()
-    pause = world.plan(exits=None).environment()["pause"]
+    assert "pause" in world.plan(exits=None).environment()
 
-    assert github.dispatch("nyl-approve", environment="dev", digests=f"pause:{pause['run']}"), github.log
-    assert versions(world) == ["v3", "v3"]
+    assert (github.dispatch("nyl-approve", environment="dev"), versions(world)) == (True, ["v3", "v3"]), github.log
 
 
 @pytest.mark.long
