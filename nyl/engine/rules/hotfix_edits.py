@@ -31,6 +31,8 @@ Texts = Mapping[str, Sequence[bytes]]
 
 _SETTING = re.compile(rb"""["']?\w[\w.-]*["']? ?[=:]""")
 """The start of a line such as `size = 1` or `"size": 1`."""
+_LINE_END = re.compile(rb""",?(?: (?:#|//) [^"']*)?$""")
+"""A comma and a comment after a value. A `#` that a quote follows may be part of a string."""
 _WORD = re.compile(rb"[\w\x80-\xff]")
 
 
@@ -193,9 +195,10 @@ def _edits(base: Texts, other: Texts, name: str, *, is_exact: bool) -> list[_Edi
 
 
 def _significant(lines: Iterable[bytes]) -> list[bytes]:
-    """Drop comments and alignment, which reviews and formatters change, and lines such as `}`, which fit anywhere."""
+    """Drop comments, alignment and final commas, which other edits change, and lines like `}`, which fit anywhere."""
     aligned = (b" ".join(line.split()) for line in lines)
-    return [line for line in aligned if _WORD.search(line) and not line.startswith((b"# ", b"// "))]
+    code = (_LINE_END.sub(b"", line, count=1) for line in aligned if not line.startswith((b"# ", b"// ")))
+    return [line for line in code if _WORD.search(line)]
 
 
 def _added_by(edits: Iterable[_Edit]) -> set[bytes]:
