@@ -120,11 +120,26 @@ def test_a_reconciled_squash_needs_the_hotfix_no_more_and_can_be_restored(fixed)
     assert fixed.stored("desired/environment.yaml", "desired")["sourceCommit"] == squashed
 
 
-def test_a_reconcile_in_a_checkout_of_the_hotfix_keeps_the_protection(fixed):
+@pytest.mark.parametrize("memory", [2048, 4096], ids=["no changes", "a second fix"])
+def test_a_reconcile_in_a_checkout_of_the_hotfix_keeps_the_protection(fixed, memory):
     fixed.git("switch", "-q", "hotfix")
+    configure(fixed, memory).write("notes", "Checked\n").commit(branch="hotfix")
     fixed.reconcile()
     fixed.git("switch", "-q", "main")
+    fixed.write("README.md", "An edit\n").commit()
     assert fixed.reconcile(exits=2).codes == {STOP}
+
+
+def test_a_reconcile_in_a_checkout_of_the_hotfix_keeps_the_pause(released):
+    released.unit("web", script=": broken", idempotent=True).commit()
+    released.reconcile()
+    released.nyl("rollback", "-e", "dev", "--yes")
+    deploy_hotfix(released, lambda world: configure(world, 2048), start="main^")
+    released.git("switch", "-q", "hotfix")
+    released.reconcile()
+    released.git("switch", "-q", "main")
+    configure(released, 2048).commit()
+    assert released.reconcile(exits=2).codes == {"NYL-ENVIRONMENT-PAUSED"}
 
 
 def test_a_failed_hotfix_is_reported_as_partly_deployed(released):
