@@ -112,7 +112,9 @@ def resume_step(environment: Environment, retry: CommandLine | None = None, *, i
         return f"{step}, and deploy that promotion"
     approval = Sentence("; if its job stops, ", APPROVE_JOB)
     if is_plan:
-        approval = Sentence(approval, "; a required reviewer who approves this deployment also ends the rollback")
+        approval = Sentence(
+            approval, "; a required reviewer who approves a later job of this run also ends the rollback"
+        )
     reconcile = retry or command("reconcile", environment.name, end_rollback=True)
     return Sentence(step, Phrase(Sentence(", then run ", reconcile), in_workflow=approval))
 
