@@ -18,7 +18,6 @@ from nyl.cli.shared.invocation import Finished, View, perform, present
 from nyl.cli.signals import cancelling_signals
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
-from nyl.core.streams import write_err
 from nyl.core.structs import replace
 from nyl.engine.commands.reconcile import reconcile
 from nyl.engine.model.requests import ReconcileRequest
@@ -26,13 +25,11 @@ from nyl.engine.model.results import Report, ReportKind, UnitReport
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.lost_resources import has_seen_losses
-from nyl.engine.rules.passes import combined_report, has_failed_execution, remaining_request
+from nyl.engine.rules.passes import combined_report, failed_units, remaining_request
 from nyl.engine.rules.permissions import SeenPlan, SeenPlans
 
 SeenLookup = Callable[[str, Sequence[UnitReport]], Mapping[str, Sequence[SeenPlan]]]
 """Takes an environment and its units that stopped at a loss. Returns the plans that a person has seen, by unit."""
-
-_AFTER_FAILURE = "A unit has failed, so this run applies no loss of data. The next run checks who has seen it.\n"
 
 
 def reconcile_reviewed(request: ReconcileRequest, view: View, lookup: SeenLookup) -> Exit:
@@ -42,8 +39,7 @@ def reconcile_reviewed(request: ReconcileRequest, view: View, lookup: SeenLookup
     with cancelling_signals(cancellation.cancel):
         finished = _perform_pass(request, seen, view, cancellation)
         while not cancellation.cancelled and (stopped := _newly_stopped(finished.report, seen)):
-            if has_failed_execution(finished.report):
-                write_err(_AFTER_FAILURE)
+            if request.fail_fast and failed_units(finished.report):
                 break
             for environment, rows in stopped.items():
                 plans = lookup(environment, rows)

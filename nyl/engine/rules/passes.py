@@ -24,9 +24,10 @@ Address = tuple[str | None, str | None]
 def remaining_request(
     request: ReconcileRequest, report: Report, dropped_approvals: Set[Address] = frozenset()
 ) -> ReconcileRequest:
-    """Return the request without the work that `report` has finished, and without the `dropped_approvals`."""
+    """Return the request without the work that has finished or failed in `report`, or the `dropped_approvals`."""
     environments = [section.environment for section in report.environments]
     finished = finished_units(report)
+    failed = failed_units(report)
 
     def without_finished(options: Iterable[str]) -> tuple[str, ...]:
         return tuple(each for each in options if unit_option(each, environments) not in finished)
@@ -37,23 +38,27 @@ def remaining_request(
         units=without_finished(request.units) if request.reapply else request.units,
         # A unit that was torn down can no longer be named in an option.
         deletions=replace(request.deletions, teardown_of=without_finished(request.deletions.teardown_of)),
-        approval=_remaining_approvals(request.approval, report, dropped={*finished, *dropped_approvals}),
+        approval=_remaining_approvals(request.approval, report, dropped={*finished, *failed, *dropped_approvals}),
+        failed_units=failed,
     )
 
 
 def combined_report(earlier: Report, later: Report) -> Report:
-    """Add the finished units of an earlier pass, and the warnings that still apply, to a later pass's report."""
-    sections = {section.environment: _finished_work(section) for section in earlier.environments}
+    """Add an earlier pass's finished and failed units, and the warnings that still apply, to a later pass's report."""
+    originals = {section.environment: section for section in earlier.environments}
+    sections = {name: _finished_work(section) for name, section in originals.items()}
     for section in later.environments:
-        before = sections.get(section.environment)
-        sections[section.environment] = _combined_section(before, section) if before else section
+        name = section.environment
+        if name in originals:
+            sections[name] = _with_failures(originals[name], _combined_section(sections[name], section))
+        else:
+            sections[name] = section
     return replace(later, environments=tuple(sections.values()))
 
 
-def has_failed_execution(report: Report) -> bool:
-    """Return whether a unit has run and failed, so that another pass could run it again."""
-    has_run = (row for row in rows_by_address(report).values() if row.duration_ms is not None)
-    return any(row.verdict in (Result.FAILED, Result.UNCERTAIN) for row in has_run)
+def failed_units(report: Report) -> frozenset[Address]:
+    """Return the units that have run and failed, which another pass would otherwise run again."""
+    return frozenset(address for address, row in rows_by_address(report).items() if _has_run_and_failed(row))
 
 
 def rows_by_address(report: Report) -> dict[Address, UnitReport]:
@@ -119,4 +124,25 @@ def _combined_section(earlier: EnvironmentReport, later: EnvironmentReport) -> E
         recovered=earlier.recovered + later.recovered,
         drift_repaired=earlier.drift_repaired + later.drift_repaired,
         diagnostics=tuple(dict.fromkeys((*earlier.diagnostics, *later.diagnostics))),
+    )
+
+
+def _has_run_and_failed(row: UnitReport) -> bool:
+    return row.duration_ms is not None and row.verdict in (Result.FAILED, Result.UNCERTAIN)
+
+
+def _with_failures(earlier: EnvironmentReport, combined: EnvironmentReport) -> EnvironmentReport:
+    """Restore the rows and errors of the units that failed in the earlier pass, and have not run since."""
+    has_run = {row.unit for row in combined.units if row.duration_ms is not None}
+    failed = {row.unit: row for row in earlier.units if _has_run_and_failed(row) and row.unit not in has_run}
+    if not failed:
+        return combined
+    errors = (each for each in earlier.diagnostics if each.unit in failed)
+    others = (each for each in combined.diagnostics if each.unit not in failed)
+    rows = {row.unit: row for row in combined.units} | failed
+    return replace(
+        combined,
+        units=tuple(rows.values()),
+        diagnostics=(*errors, *others),
+        incident=combined.incident or earlier.incident,
     )

@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
-from nyl.engine.model.stops import DRIFT, Cause, NeededOptions, Stop
+from nyl.engine.model.stops import DRIFT, Cause, NeededOptions, Stop, failure_stop
 from nyl.engine.rules import approvals
 from nyl.engine.rules.approvals import MANUAL_APPROVAL, ApprovalSubject
 from nyl.engine.rules.decision import Decision, DecisionStatus, drifted_decision
@@ -61,6 +61,8 @@ class RunRules(Struct, frozen=True):
     """Whether the run uses a local copy of nyl's state, which may be outdated, and has no --source."""
     allowed_to_undo: frozenset[str] = frozenset()
     """The units that are approved without a digest. `may_undo_deployments` does not stop them, with any inputs."""
+    unretried: frozenset[str] = frozenset()
+    """The units that have failed in an earlier pass of this command. Only the next command retries them."""
 
     @property
     def selected(self) -> frozenset[str] | None:
@@ -120,6 +122,9 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
         return replace(permitted, unsafe=rerun_needs_approval, restores=undoes_drift)
     if decision.status is not DecisionStatus.READY:
         return decision
+    if candidate.unit in rules.unretried:
+        why = "it failed earlier in this command"
+        return Decision(DecisionStatus.FAILED, why, stop=failure_stop(why, None, retryable=True))
     # If the driver first inspects an uncertain unit, it starts without an approval, because inspecting changes nothing.
     if decision.inspecting:
         needs_approval = candidate.policy is not None or _approval_requirement(candidate, rules, decision) is not None

@@ -281,3 +281,9 @@ def test_only_a_unit_without_other_work_awaits_a_drift_repair(
     candidate: Candidate, rules: RunRules, awaits: bool
 ) -> None:
     assert permit(candidate, rules).awaits_drift_repair is awaits
+
+
+def test_a_later_pass_does_not_retry_a_failed_unit():
+    retry = replace(PLAIN, decision=Decision(DecisionStatus.READY))
+    assert permit(retry, RunRules(unretried=frozenset({"db"}))).status is DecisionStatus.FAILED
+    assert permit(retry, RunRules(unretried=frozenset({"web"}))).status is DecisionStatus.READY

@@ -10,7 +10,7 @@ from nyl.engine.model.stops import Cause
 from nyl.engine.model.traits import Losses
 from nyl.engine.prepare.plan_files import ShownPlans
 from nyl.engine.rules.lost_resources import has_seen_losses
-from nyl.engine.rules.passes import has_failed_execution, remaining_request
+from nyl.engine.rules.passes import combined_report, remaining_request
 from nyl.engine.rules.permissions import Consent, SeenPlan, with_approval
 from nyl.engine.rules.plan_stops import check_change
 from nyl.engine.rules.reviewed_plan import ReviewDecision
@@ -103,5 +103,12 @@ def test_the_next_pass_keeps_the_approval_with_which_a_unit_reached_its_loss(cau
         "a success": (row("web", Result.EXECUTED, duration_ms=0), False),
     },
 )
-def test_only_a_failure_in_this_pass_could_be_repeated(unit, expected):
-    assert has_failed_execution(report(unit)) is expected
+def test_only_a_failure_in_this_pass_is_kept_from_the_next(unit, expected):
+    assert bool(remaining_request(ReconcileRequest(Selection()), report(unit)).failed_units) is expected
+
+
+@pytest.mark.parametrize("later", [row("web", Result.FAILED), row("web", Result.REMOVED, duration_ms=1)])
+def test_a_failure_is_reported_unless_the_next_pass_ran_the_unit(later):
+    failure = row("web", Result.FAILED, duration_ms=0)
+    [section] = combined_report(report(failure), report(later)).environments
+    assert section.units == (later if later.duration_ms else failure,)

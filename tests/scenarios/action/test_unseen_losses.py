@@ -243,13 +243,15 @@ def test_a_loss_waits_while_the_comments_cannot_be_read(world, start):
 
 
 @long
-def test_a_failed_unit_runs_once_and_the_next_run_applies_the_loss(world, start):
+def test_a_failed_unit_runs_once_and_does_not_delay_a_seen_loss(world, start):
     github = start(workflow())
+    disk = resource_id(world)
     ready = world.tmp / "ready"
     world.forget().unit("app", script=f"test -e {ready}", idempotent=True).write("disk/main.tf", DISK % 8)
 
     assert not merge(github)
-    assert (world.ran(), "applies no loss of data" in github.log) == (["app"], True)
+    assert (world.ran(), resource_id(world) != disk) == (["app"], True)
+    assert ("NYL-UNIT-FAILED" in github.log, "failed earlier" in github.log) == (True, False)
 
     ready.touch()
     assert github.dispatch("deploy"), github.log
