@@ -13,6 +13,7 @@ from tests.engine.rules.test_confirmations import DELETION, report, row, stopped
 
 SEEN = {"db": [SeenPlan(resources=(DELETION,))]}
 WAITING = report(stopped(Cause.UNSEEN))
+BESIDE_FAILURE = report(stopped(Cause.UNSEEN), row("web", Result.FAILED, duration_ms=1))
 DONE = report(row("db", Result.EXECUTED))
 
 
@@ -20,7 +21,7 @@ DONE = report(row("db", Result.EXECUTED))
 def reconcile(monkeypatch):
     """Runs passes that end with these reports. Returns the number of lookups, and asserts that every pass has run."""
 
-    def run(reports, seen, cancels=""):
+    def run(reports, seen, cancels="", **options):
         remaining, lookups, tokens = list(reports), [], []
 
         def perform_pass(_request, _seen, _view, cancellation):
@@ -37,7 +38,7 @@ def reconcile(monkeypatch):
 
         monkeypatch.setattr(reviewed_runs, "_perform_pass", perform_pass)
         monkeypatch.setattr(reviewed_runs, "present", lambda finished, *_: finished.report.exit)
-        reviewed_runs.reconcile_reviewed(ReconcileRequest(Selection(("dev",))), View(), lookup)
+        reviewed_runs.reconcile_reviewed(ReconcileRequest(Selection(("dev",)), **options), View(), lookup)
         assert not remaining
         return len(lookups)
 
@@ -52,7 +53,7 @@ def reconcile(monkeypatch):
         "an unseen loss": ([WAITING], {}, 1),
         "a seen loss": ([WAITING, DONE], SEEN, 1),
         "a loss that stops again": ([WAITING, WAITING], SEEN, 1),
-        "a failed unit": ([report(stopped(Cause.UNSEEN), row("web", Result.FAILED, duration_ms=1))], SEEN, 0),
+        "a failed unit": ([BESIDE_FAILURE, DONE], SEEN, 1),
     },
 )
 def test_another_pass_follows_only_a_loss_that_was_seen(reconcile, reports, seen, lookups):
@@ -62,3 +63,7 @@ def test_another_pass_follows_only_a_loss_that_was_seen(reconcile, reports, seen
 @pytest.mark.parametrize(("during", "lookups"), [("pass", 0), ("lookup", 1)])
 def test_no_pass_follows_a_cancellation(reconcile, during, lookups):
     assert reconcile([WAITING], SEEN, cancels=during) == lookups
+
+
+def test_no_pass_follows_a_failure_with_fail_fast(reconcile):
+    assert reconcile([BESIDE_FAILURE], SEEN, fail_fast=True) == 0
