@@ -30,6 +30,9 @@ class Rerun(Struct, frozen=True):
 
     def superseding_change(self) -> TransitionCommit | None:
         """Return a change that another run made after an earlier attempt, if there is one."""
+        # A workflow that deploys, tests and tears down must remove what this attempt has just created.
+        if any(map(self._is_reconcile_by_this_attempt, (*self.desired, *self.observed))):
+            return None
         later = (
             *self._after_earlier_attempts(self.observed, other_ref=self.desired, trailer=READ_OBSERVED),
             *self._after_earlier_attempts(self.desired, other_ref=self.observed, trailer=READ_DESIRED),
@@ -47,8 +50,12 @@ class Rerun(Struct, frozen=True):
             yield from takewhile(lambda commit: commit.commit not in known, ref)
 
     def _is_earlier_attempt(self, commit: TransitionCommit) -> bool:
-        is_this_attempt = commit.record.trailers.get(RUNNER) == self.url
-        return self._concerns_environment(commit) and self._is_from_this_run(commit) and not is_this_attempt
+        is_other_attempt = self._is_from_this_run(commit) and not self._is_from_this_attempt(commit)
+        return self._concerns_environment(commit) and is_other_attempt
+
+    def _is_reconcile_by_this_attempt(self, commit: TransitionCommit) -> bool:
+        is_reconcile = commit.record.trailers.get(OPERATION) == "reconcile"
+        return self._concerns_environment(commit) and self._is_from_this_attempt(commit) and is_reconcile
 
     def _is_change_by_other_run(self, commit: TransitionCommit) -> bool:
         only_records = commit.record.trailers.get(OPERATION) in _RECORDING_OPERATIONS
@@ -56,6 +63,9 @@ class Rerun(Struct, frozen=True):
 
     def _concerns_environment(self, commit: TransitionCommit) -> bool:
         return commit.record.trailers.get(ENVIRONMENT) == self.environment  # Environments can share a ref.
+
+    def _is_from_this_attempt(self, commit: TransitionCommit) -> bool:
+        return commit.record.trailers.get(RUNNER) == self.url
 
     def _is_from_this_run(self, commit: TransitionCommit) -> bool:
         return _without_attempt(commit.record.trailers.get(RUNNER, "")) == _without_attempt(self.url)

@@ -95,7 +95,7 @@ def _checked_attempts(store: StateStore, snapshot: StateSnapshot, context: Actio
         raise NylError(
             Code.SOURCE_SUPERSEDED,
             f"Another run has changed {name} since this run's earlier attempt, and a re-run could undo that change: "
-            f'"{change.record.headline}" by {change.author}.',
+            f"`{change.record.headline}` by {change.author}.",
             "if you still want to do this, start a new run of the workflow",
             environment=name,
         )
