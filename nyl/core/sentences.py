@@ -89,6 +89,8 @@ class CommandLine(Struct, frozen=True):
     argument: str = ""
     digests: tuple[str, ...] = ()
     """The changes to permit, as `UNIT=DIGEST`. A workflow takes these in place of options such as --approve."""
+    ended_pause: str | None = None
+    """The ID of the rollback's run whose pause the command ends. A workflow takes it in place of --end-rollback."""
     is_for_review: bool = False
     """Whether the command is suggested only for reading a plan, so that a workflow run's summary can replace it."""
     branch: str = ""

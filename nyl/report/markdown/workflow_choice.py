@@ -155,15 +155,13 @@ class WorkflowChooser:
             prefix = f"{line.environment}/" if self.has_several_environments else ""
             inputs = [f"`{option}: {prefix + value if value else 'true'}`" for option, value in approvals]
             return f"the workflow that deploys {code(line.environment)}, with the action's {enumerated(inputs)}"
-        hotfixes = ApprovedStops(hotfixes=tuple(line.values("drop-hotfix"))).entries
+        stops = ApprovedStops(line.ended_pause, tuple(line.values("drop-hotfix"))).entries
         # `line.digests`, such as `db=sha256:...`, limit the approval to the changes that the reader has seen.
         if line.digests and self._has_inputs(workflow_name(url), {"digests"}):
-            digests = " ".join([*hotfixes, *line.digests])
+            digests = " ".join([*stops, *line.digests])
             return self._describe_workflow(url, environment=line.environment, digests=digests)
         teardown = "true" if line.has("allow-teardown") or line.has("allow-teardown-of") else ""
-        # A list without the pause's entry would stop at the pause, but an empty one passes the hotfix too.
-        digests = "" if line.has("end-rollback") else " ".join(hotfixes)
-        return self._describe_workflow(url, environment=line.environment, digests=digests, teardown=teardown)
+        return self._describe_workflow(url, environment=line.environment, digests=" ".join(stops), teardown=teardown)
 
     def _deploys_to_another_stage(self, line: CommandLine, options: set[str]) -> bool:
         """Return whether a `deploy` or `rollback` suggests --source for another environment, as to build a hotfix."""

@@ -80,9 +80,8 @@ def test_the_printed_inputs_pass_a_hotfix_and_a_pause_together(world, github, fi
     world.reconcile("-e", "staging", "--source", hotfix)
 
     assert not github.dispatch("nyl-reconcile")
-    assert "workflow with `environment: staging`" in summary(github)
-    assert "`digests:" not in summary(github)
-    assert (approve(github, ""), live(world)) == (True, "v2"), github.log
+    assert re.fullmatch(rf"pause:\S+ hotfix:{hotfix[:12]}", printed_digests(github))
+    assert (approve(github, printed_digests(github)), live(world)) == (True, "v2"), github.log
 
 
 @pytest.mark.long
