@@ -24,7 +24,8 @@ def test_the_command_printed_after_a_retry_finishes_the_teardown(tmp_path, typed
         project.drop("app").commit()
     project.fault("cancelled", "app").nyl(*typed.split(), exits=4)
     reader = Reader(project.fault("", "app"), "dev", requested=tuple(destroyed))
-    assert ("teardown -e dev --all" in project.nyl("status", "-e", "dev", exits=None).stderr) == ("--all" in typed)
+    advice = project.nyl("status", "-e", "dev", exits=None).stderr
+    assert ("teardown -e dev --all" in advice) == typed.endswith("--all")
 
     reader.run("nyl recover -e dev --unit app --retry --reason checked")
     (printed,) = reader.commands()
