@@ -31,8 +31,8 @@ Texts = Mapping[str, Sequence[bytes]]
 
 _SETTING = re.compile(rb"""["']?\w[\w.-]*["']? ?[=:]""")
 """The start of a line such as `size = 1` or `"size": 1`."""
-_LINE_END = re.compile(rb""",?(?: (?:#|//) [^"']*)?$""")
-"""A comma and a comment after a value. A `#` that a quote follows may be part of a string."""
+_LINE_END = re.compile(rb""",?(?: (?:#|// )[^"]*)?$""")
+"""A comma and a comment after a value. A `#` that a double quote follows may be part of a string."""
 _WORD = re.compile(rb"[\w\x80-\xff]")
 
 

@@ -34,7 +34,7 @@ def outcome(base, hotfix, source, *between):
         "unchanged": (BASE, MISSING),
         "an edit of the next line": (BASE.replace("v1", "v2"), MISSING),
         "only a comma is added": (BASE.replace("512", "512,"), MISSING),
-        "only a comment is added": (BASE.replace("512", "512 # MiB"), MISSING),
+        "only a comment is added": (BASE.replace("512", "512 #the plan's limit"), MISSING),
         "squashed with a comma and a comment": (FIXED.replace("2048", "2048, // MiB"), MADE),
         "a line is inserted before it": (BASE.replace("memory", "cpu = 2;memory"), MISSING),
         "the same line in another block": (BASE + ";cache {;memory = 2048;}", MISSING),

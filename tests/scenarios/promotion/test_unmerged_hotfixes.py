@@ -142,6 +142,16 @@ def test_a_reconcile_in_a_checkout_of_the_hotfix_keeps_the_pause(released):
     assert released.reconcile(exits=2).codes == {"NYL-ENVIRONMENT-PAUSED"}
 
 
+def test_a_fix_on_a_release_branch_ends_the_pause(released):
+    released.unit("web", script=": broken", idempotent=True).commit()
+    released.reconcile()
+    released.nyl("rollback", "-e", "dev", "--yes")
+    released.git("switch", "-qC", "hotfix")
+    released.unit("web", script=": fixed", idempotent=True).commit(branch="hotfix")
+    released.reconcile("--end-rollback")
+    assert "pause" not in released.plan().environment()
+
+
 def test_a_failed_hotfix_is_reported_as_partly_deployed(released):
     released.git("switch", "-qC", "hotfix")
     declare_db(released, script="exit 1").commit(branch="hotfix")
