@@ -451,7 +451,7 @@ ROWS = (
         Cause.NEVER_SUCCEEDED,
         declared_script_never_succeeded,
         "all",
-        command="teardown -e dev --all",
+        command="teardown -e dev --all --concurrency 1",  # `db` and `old` could otherwise finish in either order
         agreeing=("plan -e dev --teardown --all", PLAN, STATUS),
         in_workflows=False,
         unit="job",
