@@ -1,4 +1,4 @@
-"""`nyl-approve` ends only the pause, and removes only the hotfix, that a stopped job showed."""
+"""With `digests`, `nyl-approve` passes only the pause and the hotfix that a stopped job showed."""
 
 import re
 
@@ -94,3 +94,10 @@ def test_the_printed_inputs_pass_a_hotfix_and_then_its_units_approval(world, git
     assert not github.merge()
     assert not approve(github, printed_digests(github))
     assert (approve(github, printed_digests(github)), live(world)) == (True, "v2"), github.log
+
+
+@pytest.mark.long
+def test_an_empty_form_removes_a_hotfix(world, github, first):
+    deploy_hotfix(world)
+    assert not github.dispatch("nyl-reconcile")
+    assert (approve(github, ""), live(world)) == (True, "v2"), github.log
