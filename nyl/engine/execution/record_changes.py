@@ -30,7 +30,8 @@ def input_changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) 
         return None
     recorded = ledger.desired_of(unit.name)
     succeeded = last_success(recorded, observed) if recorded else None
-    return changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, succeeded, receipt)
+    spec, inputs = resolution.resolved_spec, resolution.inputs
+    return changed_inputs(unit.driver, spec, inputs, succeeded, receipt, reads=resolution.changed_reads)
 
 
 def needs_new_document(

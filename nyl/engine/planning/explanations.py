@@ -25,7 +25,8 @@ def explain(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explan
     observed = ledger.observed_of(unit.name)
     recorded = ledger.desired_of(unit.name)
     receipt = observed.receipt if observed else None
-    changed = changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, recorded, receipt)
+    spec, inputs = resolution.resolved_spec, resolution.inputs
+    changed = changed_inputs(unit.driver, spec, inputs, recorded, receipt, reads=resolution.changed_reads)
     return changed or _incomparable(unit.name, ledger)
 
 

@@ -34,6 +34,7 @@ from nyl.engine.planning.base_branch import (
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions, source_path, upstream_environments
+from nyl.engine.prepare.read_files import reads_at
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
@@ -42,6 +43,7 @@ from nyl.engine.run.own_inputs import recorded_values, unit_version
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath
 from nyl.project.units import PUBLICATION_KIND, UnitAddress
+from nyl.state.model.documents import ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import NotInitialized
 
@@ -64,6 +66,7 @@ class UnitChanges:
         self._commit = commit
         self._old_and_new = cache(self._find_old_and_new)
         self._edited_units = cache(self._find_edited_units)
+        self._observed_units = cache(self._find_observed_units)
         self._fingerprint_may_differ = cache(self._find_fingerprint_may_differ)
 
     def affected_units(self, environment: str, running: Container[UnitAddress]) -> set[str]:
@@ -88,7 +91,7 @@ class UnitChanges:
             if name in affected:
                 continue
             is_consumer = any(map(is_affected, new.units[name].required))
-            if is_consumer or self._fingerprint_may_differ(environment, name):
+            if is_consumer or self._edits_read_file(new, name) or self._fingerprint_may_differ(environment, name):
                 affected.add(name)
         if old is not None:
             # An earlier merge may have renamed a unit. Until that is promoted, the state has it under a former name.
@@ -112,6 +115,22 @@ class UnitChanges:
             return set(new.units)
         removed = old.units.keys() - new.units.keys()
         return changed_declarations(old, new) | removed
+
+    def _edits_read_file(self, new: PreparedEnvironment, name: str) -> bool:
+        """Return whether the pull request changes a file that a Command read outside its `spec.files`."""
+        if not new.units[name].is_script:
+            return False
+        observed = self._observed_units(new.name).get(name)
+        reads = observed.receipt.reads if observed and observed.receipt else {}
+        before, after = (reads_at(reads, self._workspace.listing(commit)) for commit in (self._base, self._commit))
+        return before != after
+
+    def _find_observed_units(self, environment: str) -> Mapping[str, ObservedUnit]:
+        _, new = self._old_and_new(environment)
+        try:
+            return self._invocation.states.store(new.environment).read(cached=True).observed
+        except NotInitialized:
+            return {}
 
     def _find_fingerprint_may_differ(self, environment: str, name: str) -> bool:
         """Return whether an unedited unit's fingerprint differs, or cannot be compared."""

@@ -96,6 +96,11 @@ class CommitContent(Struct, frozen=True):
         """Convert a spec's path to one from the repository root. Raises NYL-PATH-REFUSED if it is outside the tree."""
         return rooted(self.folder, path)
 
+    def name_of(self, path: str) -> str:
+        """Convert a path from the repository root to one for a spec."""
+        is_in_folder = not self.folder or path.startswith(self.folder + "/")
+        return path[len(self.folder) :].lstrip("/") if is_in_folder else "/" + path
+
     def source_tree(self, objects: ObjectReader, cache: Cache) -> SourceTree:
         """Return the commit's files as drivers see them. `objects` reads this content's repository."""
         filtered = FilteredFiles(self.repository, objects, self.entries)
@@ -272,9 +277,9 @@ class CommitContent(Struct, frozen=True):
             raise _input_error(
                 f"The input path {glob} matches {_display_path(path)}, whose name is not UTF-8.", "rename the file"
             )
-        is_in_folder = not self.folder or path.startswith(self.folder + "/")
-        name = path[len(self.folder) :].lstrip("/") if is_in_folder else "/" + path
-        return MatchedFile(path, name, entry.oid, entry.is_executable, entry.is_symlink, entry.is_submodule)
+        return MatchedFile(
+            path, self.name_of(path), entry.oid, entry.is_executable, entry.is_symlink, entry.is_submodule
+        )
 
 
 def _may_match_inside(pattern: Sequence[str], folder: Sequence[str]) -> bool:

@@ -13,6 +13,7 @@ from nyl.core import pointers
 from nyl.core.canonical import canonical_json
 from nyl.core.masking import combined_masker
 from nyl.core.sentences import phrased
+from nyl.engine.model.reads import ChangedRead
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import Explanation, ValueChange
 from nyl.engine.rules.dependency_runs import rerun_reason
@@ -31,6 +32,7 @@ def changed_inputs(
     recorded: DesiredUnit | None,
     receipt: Receipt | None,
     promoted: Mapping[str, Any] | None = None,
+    reads: Iterable[ChangedRead] = (),
 ) -> Explanation | None:
     """Compare a unit's spec and inputs with the desired document that produced its receipt.
 
@@ -62,7 +64,8 @@ def changed_inputs(
         ValueChange(pointers.field_path(pointer, "spec"), _value_text(before, pointer), _value_text(after, pointer))
         for pointer in changed_pointers
     )
-    return Explanation(fields, tuple(_file_differences(recorded.inputs, inputs)), tuple(other), values)
+    files = (*_file_differences(recorded.inputs, inputs), *map(_read_entry, reads))
+    return Explanation(fields, files, tuple(other), values)
 
 
 def _differences_outside_spec(
@@ -161,6 +164,12 @@ def _file_differences(before: InputRecord, after: InputRecord) -> Iterator[str]:
             yield _file_entry("-", old[key])
         elif old[key] != new[key]:
             yield _file_entry("~", new[key])
+
+
+def _read_entry(file: ChangedRead) -> str:
+    if not file.old:
+        return f"+{file.name}"
+    return f"~{file.name}" if file.new else f"-{file.name}"
 
 
 def _file_entry(sign: str, file: InputFile) -> str:

@@ -32,7 +32,8 @@ def with_wait(survey: Survey, row: UnitReport, expected: Collection[UnitAddress]
     inputs = survey.prepared.inputs[row.unit].record
     promoted = survey.promotions.values(unit)
     recorded = survey.ledger.desired_of(row.unit)
-    changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, recorded, receipt, promoted)
+    reads = survey.resolutions[row.unit].changed_reads
+    changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, recorded, receipt, promoted, reads)
     if changed is not None and (rotated_secrets := survey.rotated_secrets(row.unit)):
         changed = replace(changed, other=(*changed.other, rotation_reason(rotated_secrets)))
     return replace(row, wait=wait, changed=changed)

@@ -25,7 +25,7 @@ from nyl.project.resources import RESOURCES, UNITS
 
 _SEPARATOR = re.compile(rb"---(?=\s|$)")
 _COMMAND_HINTS = """\
-  # List every file that the command reads. Editing any other file does not run it again.
+  # List the files that the command reads. Editing one of them runs it again.
   # files: [deploy.sh, 'src/**']
   # If running the command twice is harmless, let nyl retry it after a failure.
   # idempotent: true

@@ -3,8 +3,8 @@
     command: [./deploy.sh, sql/schema.sql]
     files: [deploy.sh]
 
-An edit of `sql/schema.sql` would not run this unit again, so `check_declared_files` warns about it. With
-`checkout: files`, it adds that file to the unit's checkout.
+nyl notices an edit of `sql/schema.sql` only if it could watch the command read that file, which needs Linux.
+`check_declared_files` therefore warns about it. With `checkout: files`, it adds that file to the unit's checkout.
 """
 
 import posixpath
@@ -44,7 +44,7 @@ def check_declared_files(spec: Mapping[str, Any], source: DeclaredSource, _proje
 
 
 def _command_warnings(spec: Mapping[str, Any], source: DeclaredSource, working_dir: str) -> Iterator[Diagnostic]:
-    """Warn about the files and directories in `spec.command` whose changes would not run the unit."""
+    """Warn about the files and directories in `spec.command` whose changes may not run the unit."""
     named_files = (tracked_file(source.tree, path) for path in command_paths(arguments(spec["command"]), working_dir))
     files = {file for file in named_files if file} - source.files - source.excluded
     words = _words_that_may_be_directories(spec)
@@ -132,7 +132,7 @@ def _unlisted_warning(source: DeclaredSource, subject: str, paths: Sequence[str]
     names = enumerated("./" if path == source.directory else _relative_to_project(source, path) for path in paths)
     return Diagnostic(
         Code.INPUT_UNTRACKED,
-        f"{subject} {names}, which `spec.files` does not cover. Changes there do not run the unit again.",
+        f"{subject} {names}, which `spec.files` does not cover. Changes there may not run the unit again.",
         f"add {names} to `spec.files`, with any other files that the command reads; the unit then runs again",
         Severity.WARNING,
     )

@@ -50,12 +50,13 @@ def test_only_a_file_that_is_neither_listed_nor_excluded_is_reported(world: Worl
     world.unit("excluded", script=READS_CONFIG, files=["scripts/excluded.sh", "!config/*"])
     world.unit("no-files", script=READS_CONFIG, files=[])
     world.unit("fingerprint", script=READS_CONFIG, fingerprint="true")
+    world.unit("idempotent", script=READS_CONFIG, idempotent=True)
     world.unit("git-status", script=f"touch config/*; git status; {READS_CONFIG}")
 
     result = world.initialise().reconcile()
 
     assert reads(result) == {"computed": "config/app.conf"}
-    assert "otherwise do nothing" in warnings(result)["computed"]["fix"]
+    assert "otherwise exclude it" in warnings(result)["computed"]["fix"]
 
 
 @pytest.mark.slow
@@ -113,9 +114,10 @@ def test_listing_a_file_removes_its_name_from_the_receipt(world: World) -> None:
 
 @pytest.mark.slow
 def test_the_warning_repeats_until_the_unit_succeeds(world: World) -> None:
-    world.unit("app", script=f"{READS_CONFIG}; exit 1", idempotent=True).initialise().reconcile(exits=3)
+    migration = {"idempotent": True, "forwardOnly": True}
+    world.unit("app", script=f"{READS_CONFIG}; exit 1", **migration).initialise().reconcile(exits=3)
 
-    assert rerun(world, READS_CONFIG, idempotent=True) == {"app": "config/app.conf"}
+    assert rerun(world, READS_CONFIG, **migration) == {"app": "config/app.conf"}
 
 
 @pytest.mark.slow
@@ -135,7 +137,7 @@ def test_excluding_the_printed_names_drops_no_listed_file(world: World) -> None:
     names = reads(world.unit("app", script=script, files=files).initialise().reconcile())["app"].split(", ")
 
     assert names == ["chart/README.md", "chart/ci/*", "chart/values-prod.yaml"]
-    rerun(world, script, files=[*files, *(f"!{name}" for name in names)])
+    world.unit("app", script=script, files=[*files, *(f"!{name}" for name in names)])
     for listed in ("chart/values-dev.yaml", "chart/ci/listed/c"):
         world.write(listed, "edited").commit()
         assert world.reconcile().verdicts() == {"app": "executed"}
@@ -169,7 +171,6 @@ def test_an_exclusion_also_silences_the_warning_about_a_file_that_the_command_na
 @pytest.mark.slow
 def test_reads_are_found_however_a_script_makes_them(world: World) -> None:
     world.write("sql/1.sql", "").write("sql/2.sql", "").write("bin/helper.sh", "#!/bin/sh\n")
-    world.unit("idempotent", script=READS_CONFIG, idempotent=True)
     world.unit("loop", script='for file in sql/*.sql; do cat "$file"; done', forwardOnly=True)
     world.unit("sed", script="sed -i s/1/2/ config/app.conf")
     world.unit("rev-parse", script=f"git rev-parse HEAD; {READS_CONFIG}")
@@ -177,7 +178,7 @@ def test_reads_are_found_however_a_script_makes_them(world: World) -> None:
     world.unit("failed", script=f"{READS_CONFIG}; exit 1")
 
     assert reads(world.initialise().reconcile(exits=3)) == {
-        **dict.fromkeys(("idempotent", "sed", "rev-parse", "failed"), "config/app.conf"),
+        **dict.fromkeys(("sed", "rev-parse", "failed"), "config/app.conf"),
         "loop": "sql/*",
         "helper": "bin/helper.sh",
     }
@@ -226,16 +227,6 @@ def test_parallel_units_get_their_own_reads(world: World) -> None:
         world.write(f"data/{name}", "").unit(name, script=f"cat data/{name}")
 
     assert reads(world.initialise().reconcile("--concurrency", "4")) == {name: f"data/{name}" for name in names}
-
-
-@pytest.mark.slow
-def test_an_unlisted_edit_runs_nothing(world: World) -> None:
-    world.unit("app", script=READS_CONFIG).initialise().reconcile()
-
-    world.write("config/app.conf", "2\n").commit()
-    result = world.reconcile()
-
-    assert (result.verdicts(), result.diagnostics) == ({"app": "current"}, [])
 
 
 @pytest.mark.slow

@@ -50,6 +50,16 @@ def test_a_fingerprint_is_compared_for_a_unit_and_its_consumers(world: World, ve
     assert origins(world.write("VERSION", version), base) == {"db": origin, "app": origin}
 
 
+@pytest.mark.linux
+@pytest.mark.slow
+@pytest.mark.parametrize(("text", "origin"), [("2", "base"), ("3", "own")])
+def test_a_file_that_a_script_read_is_compared(world: World, text: str, origin: str) -> None:
+    world.write("page", "1").unit("publish", script="cat page", idempotent=True).commit()
+    world.reconcile()
+    base = world.write("page", "2").commit()
+    assert origins(world.write("page", text), base) == {"publish": origin}
+
+
 def test_an_edit_that_runs_no_unit_leaves_its_work_pending(world: World) -> None:
     base = world.unit("old", teardown=["true"], script=": v2").commit()
     assert origins(world.unit("old", teardown=["true"], script=": v2", deletionPolicy="Retain"), base) == {

@@ -57,6 +57,19 @@ def test_the_work_of_earlier_merges_is_not_planned(world: World) -> None:
     assert planned(world.unit("job", labels=STAGING, values={"new": {"fromPromotion": {"value": "new"}}})) == {"job"}
 
 
+@pytest.mark.linux
+@pytest.mark.slow
+def test_a_script_is_planned_for_a_file_that_it_read(world: World) -> None:
+    pipeline.declare_path(pipeline.settled(world), planPullRequests=True)
+    world.unit("publish", labels=STAGING, script="cat page", idempotent=True).write("page", "one").commit()
+    world.reconcile()
+    pipeline.promote(world)
+    world.reconcile("-e", "staging")
+
+    assert planned(world.write("README.md", "")) == set()
+    assert planned(world.write("page", "two")) == {"publish"}
+
+
 @pytest.mark.parametrize(("path", "warns"), [({}, True), ({"planPullRequests": False}, False)])
 def test_a_unit_that_changes_only_in_an_unplanned_environment_is_named(world: World, path: dict, warns: bool) -> None:
     promoted = {"fromPromotion": {"path": pipeline.PATH}}

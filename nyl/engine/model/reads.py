@@ -1,0 +1,14 @@
+"""Describe a change to a file that a Command read, but that its `spec.files` does not list."""
+
+from msgspec import Struct
+
+
+class ChangedRead(Struct, frozen=True):
+    """A file whose blob ID differs from that in a receipt. `old` is "" for a new file, and `new` for a deleted one."""
+
+    path: str
+    """Relative to the repository root."""
+    name: str
+    """The path as `spec.files` would have it."""
+    old: str
+    new: str
