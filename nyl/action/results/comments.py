@@ -107,7 +107,8 @@ def reapply_note(operate_url: str) -> str:
     """Return the note for a manually started run that finds no work. A person may expect it to deploy a secret."""
     workflow = linked(code("nyl-operate"), operate_url)
     return (
-        "> [!NOTE]\n> Changing a GitHub secret or variable runs no unit, so to deploy a new value, "
+        "> [!NOTE]\n> Changing a GitHub secret runs no unit, and neither does a variable that no Terraform plan "
+        "shows. To deploy a new value, "
         f"start {workflow} with `operation: reapply` for each unit that uses it."
     )
 

@@ -25,7 +25,7 @@ from nyl.units.terraform.root_module import RootModule
 
 _MAX_LOCATIONS = 3
 _IMAGE_TAG_HINT = (
-    "a new exported value does not run the unit, so for an image tag, see "
+    "a rollback does not restore an exported value, so for an image tag, see "
     "docs/guide/terraform-application.md#deploy-an-image-tag"
 )
 LIST_IN_SETTINGS = "list them in `secrets` or `variables` under [github] or [github.environments.NAME] in nyl.toml"

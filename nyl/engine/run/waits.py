@@ -16,6 +16,7 @@ from nyl.engine.rules.decision import rotation_reason
 from nyl.engine.rules.execution_key import rerun_dependencies
 from nyl.engine.rules.input_changes import changed_inputs
 from nyl.engine.rules.retests import RetestMethod, has_own_result, retest_method
+from nyl.engine.rules.variable_hashes import variables_reason
 from nyl.engine.run.survey import Survey
 from nyl.project.units import UnitAddress
 
@@ -36,6 +37,8 @@ def with_wait(survey: Survey, row: UnitReport, expected: Collection[UnitAddress]
     changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, recorded, receipt, promoted, reads)
     if changed is not None and (rotated_secrets := survey.rotated_secrets(row.unit)):
         changed = replace(changed, other=(*changed.other, rotation_reason(rotated_secrets)))
+    if changed is not None and survey.resolver and (variables := survey.resolver.changed_variables(row.unit)):
+        changed = replace(changed, other=(*changed.other, variables_reason(variables)))
     return replace(row, wait=wait, changed=changed)
 
 

@@ -152,7 +152,7 @@ def test_get_env_is_reviewed_unless_its_variable_is_set(value: str, expected: li
     root = TerragruntRoot(tree, "app", "tofu", {"env": {"values": {"SET": "a"}}})
     for review, text in zip(root.review_environment_variables({"EXPORTED"}), expected, strict=True):
         assert text in review.problem
-        assert "a new exported value does not run the unit" in review.hint
+        assert "a rollback does not restore an exported value" in review.hint
         assert not review.disables
 
 

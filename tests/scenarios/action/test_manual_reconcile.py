@@ -9,7 +9,7 @@ from tests.scenarios.action.test_early_plans import step
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
 
-NOTE = "Changing a GitHub secret or variable runs no unit"
+NOTE = "Changing a GitHub secret runs no unit"
 BOTH_LAYOUTS = pytest.mark.parametrize("job", ["", "dev"], ids=["one job", "separate plans"])
 
 

@@ -1,4 +1,4 @@
-"""Find the environment variables that select a Terragrunt unit's Terraform state or its module's version.
+"""Find the environment variables that select a Terragrunt unit's Terraform state, module version or inputs.
 
 With `source = "git::https://ci:${get_env("TOKEN")}@example.com/parts.git//app?ref=${get_env("RELEASE")}"`, a new
 `RELEASE` selects other code, whereas a new `TOKEN` does not. To tell them apart, nyl evaluates the configuration once
@@ -12,7 +12,7 @@ from typing import Any
 
 from nyl.units.terraform.analysis.configuration import STATE_LOCATION
 from nyl.units.terraform.analysis.terragrunt.config import CHECKOUT_NAME, TerragruntConfig, strings
-from nyl.units.terraform.analysis.values import ANY, Value, apply, lookup
+from nyl.units.terraform.analysis.values import ANY, Value, apply, elements, lookup
 from nyl.units.terraform.analysis.variables import RootVariables
 
 ALWAYS_PASSED = frozenset({"HOME", "LANG", "PATH", "TMPDIR"})
@@ -55,15 +55,40 @@ def generated_backends(contents: Value) -> Iterator[tuple[str, dict[str, str]]]:
         yield from ((kind, dict(_SETTING.findall(body))) for kind, body in _BACKEND_BLOCK.findall(text))
 
 
-def _location(unit: TerragruntConfig, unknown: str) -> list[str]:
-    """Return the text that selects the state, if one variable is unknown and the others have their defaults."""
+def inputs_by_variable(config: TerragruntConfig, spec: Mapping[str, Any]) -> dict[str, set[str]]:
+    """Return the `inputs` that may depend on each `get_env` variable that the unit receives from the runner."""
+    passed = passed_variables(config, spec)
+    if not passed:
+        return {}
+    usual_config = _with_unknown(config, unknown="")
+    usual = _inputs(usual_config)
+    # A function such as `tonumber` hides the difference. The variable may then be in any input that nyl cannot compute.
+    uncomputed = {name for name, value in usual.items() if any(ANY in text for text in strings(value))}
+    found = {}
+    for variable in passed & usual_config.variables:
+        inputs = _inputs(_with_unknown(config, variable))
+        found[variable] = {name for name, value in inputs.items() if value != usual.get(name)} or uncomputed
+    return found
+
+
+def _inputs(config: TerragruntConfig) -> dict[str, Value]:
+    return {name: value for _, get in config.blocks() for name, value in elements(get("inputs"))}
+
+
+def _with_unknown(unit: TerragruntConfig, unknown: str) -> TerragruntConfig:
+    """Return the configuration in which one variable is unknown, and the others have their defaults."""
 
     def variable(name: str, default: Value) -> Value:
         if name == unknown:
             return CHECKOUT_NAME  # unlike `ANY`, it stays recognizable in the result of `md5` or `substr`
         return "value" if default == ANY else default
 
-    config = TerragruntConfig(unit.reads.tree, unit.directory, variable)
+    return TerragruntConfig(unit.reads.tree, unit.directory, variable)
+
+
+def _location(unit: TerragruntConfig, unknown: str) -> list[str]:
+    """Return the text that selects the state, if one variable is unknown."""
+    config = _with_unknown(unit, unknown)
     generated = (backend for _, get in config.blocks("generate") for backend in generated_backends(get("contents")))
     backends = (config.backend, *generated)
     values = [settings.get(name) for kind, settings in backends for name in _location_settings(kind)]
