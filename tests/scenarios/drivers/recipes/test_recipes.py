@@ -20,10 +20,12 @@ def test_a_recipe_deploys_like_its_tool_and_distinguishes_drift_from_errors(kind
 
 
 @pytest.mark.linux
-def test_the_settings_that_pytest_reads_are_reported_once(tmp_path):
+def test_the_settings_that_pytest_reads_are_inputs(tmp_path):
     world = World(tmp_path).environment(values={"url": "unused"})
     world.environ["PATH"] = f"{Path(sys.executable).parent}:{world.environ['PATH']}"
     world.write("pyproject.toml", "").write("smoke/test_site.py", "def test_site(): pass")
-    assert declare(world, "smoke", dependsOn=[]).initialise().reconcile().codes == {"NYL-INPUT-UNLISTED"}
+    assert declare(world, "smoke", dependsOn=[]).initialise().reconcile().diagnostics == []
 
-    assert not world.reconcile("--unit", "smoke", "--reapply", "--reason", "Test").codes
+    world.write("pyproject.toml", "# Edited\n").commit()
+
+    assert world.reconcile().verdicts() == {"smoke": "executed"}
