@@ -171,3 +171,10 @@ def test_a_given_digest_takes_precedence_over_the_plan_file(tmp_path, approve, c
     file.write_text(json.dumps({"environments": {"dev": {"units": units}}}))
     inputs = ActionInputs(Command.RECONCILE, approve=(approve,), approve_plan=True, plan_file=str(file))
     assert plan_approvals(inputs) == copied
+
+
+def test_approving_a_plan_does_not_repeat_a_script_that_waits_for_an_edit(tmp_path) -> None:
+    file = tmp_path / "plan.json"
+    units = {"seed": {"action": "await-approval", "awaitsEdit": True}}
+    file.write_text(json.dumps({"environments": {"dev": {"units": units}}}))
+    assert plan_approvals(ActionInputs(Command.RECONCILE, approve_plan=True, plan_file=str(file))) == ()

@@ -11,7 +11,9 @@ from collections.abc import Sequence
 from functools import cache
 
 from nyl.core.pointers import field_path
+from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.read_files import reads_at
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.unit_versions import UnitVersions
 from nyl.engine.prepare.workspace import Workspace
@@ -33,6 +35,7 @@ class HotfixComparison:
     def __init__(self, workspace: Workspace, prepared: PreparedEnvironment, snapshot: StateSnapshot) -> None:
         self._workspace = workspace
         self._source = prepared.source
+        self._observed = snapshot.observed
         self._remote = SourceRemote(workspace)
         self._versions = UnitVersions(workspace, prepared.name, environment_names(snapshot.record))
         self.is_merged = cache(self._is_merged)
@@ -105,10 +108,20 @@ class HotfixComparison:
             return None
         version = self._versions.version(name, commit)
         if not self._versions.has_undeclared_inputs(name, commit):
-            return version
+            return UnitVersion(version.spec, {**self._read_files(names, commit), **version.files})
         tree = self._versions.whole_tree(commit).files
         possible_inputs = {(field, path): file for (field, path), file in tree.items() if _may_be_input(path)}
         return UnitVersion(version.spec, {**possible_inputs, **version.files})
+
+    def _read_files(self, names: Sequence[str], commit: str) -> dict[_FileKey, tuple[str, bool]]:
+        """Return a commit's version of the files that a Command read outside its `spec.files`."""
+        observed = next(filter(None, map(self._observed.get, names)), None)
+        if observed is None or observed.receipt is None or not observed.receipt.reads:
+            return {}
+        content = self._workspace.content(commit)
+        paths = [path for path, blob in reads_at(observed.receipt.reads, content.entries).items() if blob]
+        entries = {content.name_of(path): content.entries[path] for path in paths}
+        return {(MAIN, name): (entry.oid, entry.is_executable) for name, entry in entries.items()}
 
     def _texts(self, version: UnitVersion, files: Sequence[_FileKey]) -> Texts:
         texts = dict(spec_texts(version.spec))

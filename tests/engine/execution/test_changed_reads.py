@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from nyl.report.markdown.workflow_approvals import waiting_units
+from nyl.report.markdown.workflow_approvals import paused_units, waiting_units
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.world import World
 
@@ -69,6 +69,31 @@ def test_a_rollback_restores_the_file(world: World) -> None:
     assert live.read_text() == "2"
 
 
+def test_an_older_commit_does_not_restore_the_file(world: World) -> None:
+    older = publishing(world).git("rev-parse", "HEAD")
+    world.write("site/robots.txt", "2").commit()
+    world.reconcile()
+    world.forget().git("checkout", older)
+
+    world.reconcile(exits=None)
+
+    assert world.ran() == []
+
+
+def test_a_hotfix_of_the_file_is_kept(world: World) -> None:
+    publishing(world.environment(protectedRefs=["refs/heads/*"])).git("checkout", "-b", "hotfix")
+    world.write("site/robots.txt", "2").commit(branch="hotfix")
+    world.git("checkout", "main")
+    assert world.reconcile("--source", "hotfix").verdicts() == {"publish": "executed"}
+    world.forget().write("README.md", "").commit()
+
+    world.reconcile(exits=None)
+    assert world.ran() == []
+
+    world.write("site/robots.txt", "2").write("site/new.html", "").commit()
+    assert world.reconcile().verdicts() == {"publish": "executed"}
+
+
 @pytest.mark.parametrize("waits", [False, True], ids=["ready", "after a producer"])
 def test_a_saved_plan_covers_only_the_planned_content(world: World, waits: bool) -> None:
     publishing(world.unit("build"), dependsOn=["build"])
@@ -103,9 +128,13 @@ def test_a_script_that_declares_its_inputs_otherwise_is_unaffected(world: World,
 
 def test_any_other_script_waits_while_its_consumers_continue(world: World) -> None:
     waiting_seed(world).unit("app", values={"id": from_unit("seed", "id")}).commit()
-    assert world.plan().verdicts() == {"seed": "await-approval", "app": "execute"}
+    planned = world.plan()
+    assert planned.verdicts() == {"seed": "await-approval", "app": "execute"}
+    assert not list(paused_units(planned.environment()["units"]))
+    plan = world.tmp / "plan.json"
+    plan.write_text(planned.stdout)
 
-    result = world.reconcile("--approve-all", exits=2)
+    result = world.reconcile("--plan", plan, "--approve-all", exits=2)
 
     [warning] = result.diagnostics
     assert "lib/helper.sh changed" in warning["message"]
