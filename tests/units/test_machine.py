@@ -13,7 +13,7 @@ from nyl.project.config import NEW_PROJECT, load_config
 from nyl.project.runner_settings import PROXIES
 from nyl.units.admission import admit_unit
 from nyl.units.machine import machine_variables, proxy_warning
-from nyl.units.withheld import withheld_targets
+from nyl.units.targets import target_variables
 
 RUNNER = dict.fromkeys(("SSL_CERT_FILE", "LC_ALL", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "GIT_SSL_KEY"), "runner")
 
@@ -47,7 +47,7 @@ def test_only_a_proxy_that_the_unit_neither_receives_nor_unsets_gets_a_warning()
 
 
 def test_a_listed_variable_is_not_reported_as_withheld():
-    assert not list(withheld_targets({}, {"DOCKER_CONTEXT": "colima"}, ["DOCKER_CONTEXT"]))
+    assert not target_variables({}, {"DOCKER_CONTEXT": "colima"}, ["DOCKER_CONTEXT"], admitted=()).denied
 
 
 @pytest.mark.parametrize(

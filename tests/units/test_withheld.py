@@ -19,7 +19,6 @@ from nyl.units.withheld import (
     Withheld,
     runner_variables,
     withheld_from_script,
-    withheld_targets,
 )
 
 PLAN, EXECUTE, TEARDOWN, NATIVE = UnitOperation
@@ -151,27 +150,6 @@ def test_backend_variables_that_select_no_other_state_are_harmless() -> None:
         assert stops(environ, backend=Backend(backend, {})) == NOTHING
 
 
-@pytest.mark.parametrize(
-    ("environ", "env", "expected"),
-    [
-        ({"KUBECONFIG": "/staging", "DOCKER_CONTEXT": "a"}, {}, ["KUBECONFIG", "DOCKER_CONTEXT"]),
-        ({"KUBECONFIG": "/staging", "KUBE_CTX": "a"}, {"passthrough": ["KUBECONFIG"]}, ["KUBE_CTX"]),
-        ({"KUBECONFIG": "/staging", "KUBE_CTX": "a"}, {"values": {"KUBE_CTX": None}}, ["KUBECONFIG"]),
-        ({"AWS_ACCESS_KEY_ID": "a"}, {}, ["AWS_ACCESS_KEY_ID"]),
-        ({"AWS_ACCESS_KEY_ID": "a", "CLOUDSDK_CORE_PROJECT": "a", "RUNNER_ENVIRONMENT": "github-hosted"}, {}, []),
-        ({"AWS_PROFILE": "a"}, {"optional": ["AWS_*"]}, []),
-        ({"AWS_PROFILE": "a"}, {"secrets": {"AWS_ACCESS_KEY_ID": "key"}}, []),
-        ({"AWS_PROFILE": "default", "DOCKER_HOST": "", "HOME": "/me", "KUBECONFIG": "/me/.kube/config"}, {}, []),
-        ({"AZURE_EXTENSION_DIR": "/opt/az", "CLOUDSDK_METRICS_ENVIRONMENT": "a", "AWS_REGION": "a"}, {}, []),
-        ({"KUBECONFIG": "/a", "KUBE_CTX": "a"}, {"values": {"HELM_KUBECONTEXT": "b"}}, ["KUBECONFIG"]),
-    ],
-)
-def test_a_variable_that_selects_a_cluster_or_account_gets_a_warning(
-    environ: dict[str, str], env: dict[str, Any], expected: list[str]
-) -> None:
-    assert [each.variable for each in withheld_targets({"env": env}, environ)] == expected
-
-
 def test_a_script_gets_a_warning_for_the_variables_that_would_narrow_terraform() -> None:
     environ = {"TF_WORKSPACE": "a", "TF_CLI_ARGS_apply": "--target a.b", "TF_CLI_ARGS": "-no-color -lock-timeout=5m"}
     start = Start({}, environ, EXECUTE)
@@ -226,20 +204,3 @@ def test_a_unit_lacks_a_withheld_secret_that_its_deployment_receives(
     start = Start.of({"env": env}, environ, UnitOperation.PLAN, (), ["ID"], receipt)
     assert (start.failure(()) is not None) == is_lacking
     assert start.failure(["ID"]) is None
-
-
-@pytest.mark.parametrize(
-    ("name", "choices", "is_suggested"),
-    [
-        ("KUBECONFIG", Advisor(), True),
-        ("KUBECONFIG", Advisor(is_editable=False), True),
-        ("KUBECONFIG", Advisor(admitted=["AWS_*"]), False),
-        ("AWS_ACCESS_KEY_ID", Advisor(), False),
-        ("GOOGLE_CREDENTIALS", Advisor(), False),
-        ("TF_ENCRYPTION", Advisor(), False),
-        ("TF_WORKSPACE", Advisor(), False),
-    ],
-)
-def test_only_an_admitted_variable_that_is_no_credential_is_suggested_for_every_unit(name, choices, is_suggested):
-    fix = choices.warning(Withheld.that(name, "selects a target")).fix
-    assert ("`runner.variables`" in fix) == is_suggested

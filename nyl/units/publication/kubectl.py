@@ -37,9 +37,7 @@ _BATCH_SIZE = 50
 _FIRST_PAUSE_SECONDS = 0.5
 _LONGEST_PAUSE_SECONDS = 5.0
 _PAUSE_FACTOR = 1.3
-_ACCESS_FIX = (
-    "check `live.context` of Argo CD's Cluster, and list `KUBECONFIG` in the unit's `env.optional` if you use it"
-)
+_ACCESS_FIX = "check `live.context` of Argo CD's Cluster, and the runner's kubeconfig"
 
 
 class QueryFailed(TracedError):

@@ -70,7 +70,8 @@ def test_a_secret_that_is_a_common_word_or_too_short_to_mask_is_named(world: Wor
 
 
 def test_a_withheld_variable_gets_one_warning_for_all_units_that_have_work(world: World) -> None:
-    world.environment().unit("a").unit("b").unit("listed", env={"optional": ["AWS_*"]}).initialise()
+    world.environment(admission={"passthrough": []}).unit("a").unit("b")
+    world.unit("unset", env={"values": {"AWS_PROFILE": None}}).initialise()
     world.environ["AWS_PROFILE"] = "staging"
 
     assert [each["unit"] for each in world.plan().diagnostics] == ["a", "b"]
@@ -142,7 +143,7 @@ def test_a_failure_does_not_blame_a_variable_that_cannot_explain_it(world: World
 
 
 def test_a_variable_that_a_failure_names_gets_only_one_warning(world: World) -> None:
-    names = ("KUBECONFIG", "DATABASE_URL", "HTTPS_PROXY", "CONFIG")
+    names = ("GOOGLE_CREDENTIALS", "DATABASE_URL", "HTTPS_PROXY", "CONFIG")
     world.environ |= dict.fromkeys(names, "http://127.0.0.1:9")
     world.environment().unit("app", script=f"echo {' '.join(names)} CONFIG; exit 1").initialise()
 
