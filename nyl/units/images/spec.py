@@ -3,6 +3,7 @@
 import ipaddress
 import json
 import posixpath
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -186,6 +187,23 @@ class ImageRepository(Struct, frozen=True):
         """The base URL of the repository's manifests and blobs."""
         host = "registry-1.docker.io" if self.host in _DOCKER_HUB_ALIASES else self.host
         return f"https://{host}/v2/{self.path}"
+
+
+class PinnedImage(Struct, frozen=True, order=True):
+    """An image that is named by its repository and digest."""
+
+    repository: str
+    digest: str
+
+    @classmethod
+    def parse(cls, text: str) -> "PinnedImage | None":
+        """Parse `NAME@DIGEST` or `NAME:TAG@DIGEST`. Return None for other text, and for a name without a registry."""
+        pattern = rf"(?P<name>{_HOST}(/{_PATH_COMPONENT})+)(:[\w.-]+)?@(?P<digest>sha256:[0-9a-f]{{64}})"
+        found = re.fullmatch(pattern, text) if "@sha256:" in text else None
+        return cls(found["name"], found["digest"]) if found else None
+
+    def __str__(self) -> str:
+        return f"{self.repository}@{self.digest}"
 
 
 class Login(Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""The recipes for promoted images in the guide to images, with real registries."""
+"""Promoted images, and their recipes in the guide to images, with real registries."""
 
 import pytest
 
@@ -78,3 +78,27 @@ def test_a_rollback_uses_the_copy_of_an_image_that_dev_has_deleted(world):
     assert world.ran() == ["deploy"]
     assert world.nyl("get", "output", "copy/image", *PROD).stdout.strip() == f"{other.address}/web@{digests[0]}"
     assert [other.digest("web", digest) for digest in digests] == digests
+
+
+def test_a_rollback_to_a_deleted_image_fails_until_the_image_is_restored(world):
+    image = {"fromPromotion": {"path": "release", "value": "image"}}
+    world.unit("deploy", labels=IN_PROD, values={"image": image}, idempotent=True)
+    declare_stages(world, "release")
+    digests = []
+    for version in ("v1", "v2"):
+        digests.append(promote(world, "release", "deleted", version))
+        world.reconcile(*PROD)
+    image_registry().delete("deleted", digests[0])
+
+    failed = world.forget().nyl("rollback", *PROD, "--yes", exits=3)
+
+    assert world.ran() == []
+    assert digests[0] in failed.stderr
+    assert "restore the image" in " ".join(failed.stderr.split())
+    image_registry().put("deleted", "v1")
+    world.nyl("rollback", *PROD, "--yes")
+    assert world.ran() == ["deploy"]
+
+    # The servers already have the deployed image.
+    image_registry().delete("deleted", digests[0])
+    world.reconcile(*PROD, "--unit", "deploy", "--reapply", "--reason", "restart")
