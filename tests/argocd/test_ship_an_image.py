@@ -61,7 +61,7 @@ def _adapted(text, tmp_path):
         "docker.io/library/busybox:1.37": "scratch",
         # There is no node, so the smoke test reads the Service instead of its page.
         ":80/proxy/": "",
-        "grep -q Welcome": "grep -q ClusterIP",
+        "grep Welcome": "grep ClusterIP",
         # The test's two additional commits deploy the crash in two releases.
         "--yes": "--yes --revision HEAD~3",
     }
