@@ -7,6 +7,7 @@ metadata:
 spec:
   files: [scripts/database.sh]
   command: [./scripts/database.sh, '{{ values.size }}']
+  forwardOnly: false  # A rollback runs the older version. A migration would set this to true.
   outputs:
     host: {type: string}
     port: {type: integer}
@@ -36,3 +37,4 @@ spec:
       host: {fromUnit: {unit: database, output: host}}
       port: {fromUnit: {unit: database, output: port}}
   command: [./scripts/release.sh]
+  forwardOnly: false

@@ -27,11 +27,12 @@ _SEPARATOR = re.compile(rb"---(?=\s|$)")
 _COMMAND_HINTS = """\
   # List the files that the command reads. Editing one of them runs it again.
   # files: [deploy.sh, 'src/**']
-  # If running the command twice is harmless, let nyl retry it after a failure.
+  # If running the command twice is harmless, let nyl retry it after a failure, and run it in a rollback.
   # idempotent: true
   # Apart from basic ones such as PATH, the command receives only the environment variables that it requests.
   # env: {passthrough: [DATABASE_URL]}
-  # If the command migrates a database, make rollbacks skip it.
+  # nyl cannot tell a migration from a deployment, so a rollback asks before it runs this command's older version.
+  # To decide now, set true for a migration, which rollbacks skip, or false for a deployment, which they run.
   # forwardOnly: true
 """
 _MAX_FILE_NAME = 240

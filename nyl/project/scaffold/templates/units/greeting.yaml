@@ -12,7 +12,7 @@ spec:
   env:
     values:
       AUDIENCE: '{{ values.audience | default("everyone") }}'
-  # Running the command twice is harmless, so the next reconcile retries it after a failure.
+  # Running the command twice is harmless, so nyl retries it after a failure, and runs it in a rollback.
   idempotent: true
   outputs:
     text: {type: string}
