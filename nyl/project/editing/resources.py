@@ -25,15 +25,14 @@ from nyl.project.resources import RESOURCES, UNITS
 
 _SEPARATOR = re.compile(rb"---(?=\s|$)")
 _COMMAND_HINTS = """\
+  # A rollback runs this command's older version. For a migration or a one-off script, set true to skip it.
+  forwardOnly: false
   # List the files that the command reads. Editing one of them runs it again.
   # files: [deploy.sh, 'src/**']
-  # If running the command twice is harmless, let nyl retry it after a failure, and run it in a rollback.
+  # If running the command twice is harmless, let nyl retry it after a failure.
   # idempotent: true
   # Apart from basic ones such as PATH, the command receives only the environment variables that it requests.
   # env: {passthrough: [DATABASE_URL]}
-  # nyl cannot tell a migration from a deployment, so a rollback asks before it runs this command's older version.
-  # To decide now, set true for a migration, which rollbacks skip, or false for a deployment, which they run.
-  # forwardOnly: true
 """
 _MAX_FILE_NAME = 240
 """File systems allow 255 bytes, and a file is first written under a longer, temporary name."""

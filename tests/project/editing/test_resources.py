@@ -40,7 +40,7 @@ def test_a_new_unit_is_created_next_to_the_others_and_is_valid(tmp_path: Path) -
     assert edit.path == "services/cache.yaml"
     project = discover(EditedTree(tree_of(tmp_path, FILES), edit), ProjectConfig(), Kinds(), Cache(None))
     rendered = project.render(project.environments["dev"]).units["cache"]
-    assert (rendered.spec, rendered.labels) == ({"command": ["true"]}, {"tier": "on"})
+    assert (rendered.spec, rendered.labels) == ({"command": ["true"], "forwardOnly": False}, {"tier": "on"})
 
 
 def test_a_new_environment_is_valid_once_its_values_are_set(tmp_path: Path) -> None:
