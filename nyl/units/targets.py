@@ -9,6 +9,7 @@ fails. None of these variables is in an execution key.
 """
 
 from collections.abc import Collection, Mapping, Sequence
+from itertools import chain
 from typing import Any
 
 from msgspec import Struct
@@ -23,8 +24,10 @@ class _Target(Struct, frozen=True):
     description: str
     selectors: tuple[str, ...]
     credentials: tuple[str, ...] = ()
+    destinations: tuple[str, ...] = ()
+    """Selectors such as a project. A unit that sets one still needs a login."""
     settings: tuple[str, ...] = ()
-    """These are passed with the selectors, but a unit that sets one, such as a region, has not chosen an account."""
+    """Variables such as a region, which select no account."""
 
 
 _KUBECONFIGS = ("KUBECONFIG", "KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS")
@@ -35,8 +38,9 @@ _AWS_LOGINS = (
 )
 _AWS = _Target(
     "an AWS account",
-    selectors=("AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_CONFIG_FILE", "AWS_ENDPOINT_URL"),
+    selectors=("AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_CONFIG_FILE"),
     credentials=("AWS_ACCESS_KEY_ID", "AWS_ROLE_ARN", "AWS_SHARED_CREDENTIALS_FILE"),
+    destinations=("AWS_ENDPOINT_URL",),
     settings=("AWS_REGION", "AWS_DEFAULT_REGION"),
 )
 _TARGETS = (
@@ -47,14 +51,13 @@ _TARGETS = (
     _AWS,
     _Target(
         "a Google Cloud project or account",
-        selectors=(
-            *("CLOUDSDK_CONFIG", "CLOUDSDK_ACTIVE_CONFIG_NAME", "CLOUDSDK_CORE_PROJECT", "CLOUDSDK_CORE_ACCOUNT"),
-            *("GOOGLE_PROJECT", "GOOGLE_CLOUD_PROJECT"),
-        ),
+        selectors=("CLOUDSDK_CONFIG", "CLOUDSDK_ACTIVE_CONFIG_NAME", "CLOUDSDK_CORE_ACCOUNT"),
         credentials=(
             *("CLOUDSDK_AUTH_CREDENTIAL_FILE_OVERRIDE", "CLOUDSDK_AUTH_IMPERSONATE_SERVICE_ACCOUNT"),
             *("GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_IMPERSONATE_SERVICE_ACCOUNT"),
+            *("GOOGLE_OAUTH_ACCESS_TOKEN", "CLOUDSDK_AUTH_ACCESS_TOKEN_FILE"),
         ),
+        destinations=("CLOUDSDK_CORE_PROJECT", "GOOGLE_PROJECT", "GOOGLE_CLOUD_PROJECT"),
         settings=("GOOGLE_REGION", "GOOGLE_ZONE", "CLOUDSDK_COMPUTE_REGION", "CLOUDSDK_COMPUTE_ZONE"),
     ),
     _Target("an Azure subscription", ("ARM_SUBSCRIPTION_ID", "AZURE_SUBSCRIPTION_ID", "AZURE_CONFIG_DIR")),
@@ -120,7 +123,7 @@ def target_variables(
                 passed.append(name)
             elif name in target.settings or _is_harmless(name, runner):
                 continue
-            elif name in target.selectors:
+            elif name not in target.credentials:
                 denied.append(Withheld.that(name, f"selects {target.description}"))
             elif invalid := _invalidated_with(name, has_aws_login=has_aws_login):
                 stand_ins.update(invalid)
@@ -140,9 +143,9 @@ def _left_to_runner(target: _Target, assigned: set[str]) -> Sequence[str]:
     names = (*target.selectors, *target.credentials)
     if not assigned.isdisjoint(names):
         return [name for name in names if name in _KUBECONFIGS] if assigned.isdisjoint(_KUBECONFIGS) else ()
-    # The runner's AWS_DEFAULT_REGION could override the unit's AWS_REGION.
-    has_own_region = target is _AWS and not assigned.isdisjoint(target.settings)
-    return names if has_own_region else (*names, *target.settings)
+    # Omit the whole group, because the runner's AWS_DEFAULT_REGION could override the unit's AWS_REGION.
+    groups = (group for group in (target.destinations, target.settings) if assigned.isdisjoint(group))
+    return [*names, *chain.from_iterable(groups)]
 
 
 def _is_harmless(name: str, runner: Mapping[str, str]) -> bool:
@@ -165,5 +168,8 @@ def _invalidated_with(credential: str, *, has_aws_login: bool) -> tuple[str, ...
 
 def _replaced(credential: str) -> Withheld:
     problem = f"The unit does not request {credential}, so its tools received the invalid value `{STAND_IN}`"
-    # An AWS login consists of several variables.
-    return Withheld(credential, problem, request="`AWS_*`" if credential in _AWS.credentials else "it")
+    if credential not in _AWS.credentials:
+        return Withheld(credential, problem)
+    # The AWS CLI prefers the runner's keys to a profile that a script exports, and would use the wrong account.
+    problem += ". A script that exports its own AWS_PROFILE must run without it"
+    return Withheld(credential, problem, request="`AWS_*`")  # An AWS login consists of several variables.

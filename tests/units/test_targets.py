@@ -9,6 +9,7 @@ PROFILE = {"AWS_PROFILE": "sandbox"}
 REGIONS = {"AWS_REGION": "a", "AWS_DEFAULT_REGION": "a"}
 ROLE = {"AWS_ROLE_ARN": "role", "AWS_WEB_IDENTITY_TOKEN_FILE": "/token"}
 CLUSTER = {"KUBECONFIG": "/staging", "KUBE_CTX": "a"}
+TOKEN = {"GOOGLE_OAUTH_ACCESS_TOKEN": "token"}
 FILE = "AWS_SHARED_CREDENTIALS_FILE"
 
 
@@ -25,6 +26,8 @@ def decide(environ, env, admitted=("*",)):
         "null": (CLUSTER, {"values": {"KUBE_CTX": None}}, {"KUBECONFIG"}),
         "its own keys": (PROFILE | REGIONS, {"secrets": {"AWS_ACCESS_KEY_ID": "key"}}, set()),
         "its own region": (PROFILE | REGIONS, {"values": {"AWS_REGION": "b"}}, {"AWS_PROFILE"}),
+        "its own endpoint": (PROFILE | REGIONS, {"values": {"AWS_ENDPOINT_URL": "b"}}, {*PROFILE, *REGIONS}),
+        "its own project": ({"GOOGLE_PROJECT": "a"}, {"values": {"GOOGLE_CLOUD_PROJECT": "b"}}, set()),
         "its own context": (CLUSTER, {"values": {"HELM_KUBECONTEXT": "b"}}, {"KUBECONFIG"}),
         "its own kubeconfig": (CLUSTER, {"values": {"KUBE_CONFIG_PATH": "/b"}}, set()),
     },
@@ -43,6 +46,8 @@ def test_a_unit_receives_the_runners_selection_unless_it_has_its_own(environ, en
         "a file with the requested profile": ({FILE: "/sandbox"} | PROFILE, {"optional": ["AWS_PROFILE"]}, {FILE}),
         "a request for a login that the runner lacks": (KEYS, {"optional": ["AWS_PROFILE"]}, {*KEYS}),
         "Google's": ({"GOOGLE_CREDENTIALS": "{}"}, {}, {"GOOGLE_CREDENTIALS"}),
+        "keys beside its own endpoint": (KEYS, {"values": {"AWS_ENDPOINT_URL": "b"}}, {*KEYS}),
+        "a token beside its own project": (TOKEN, {"values": {"GOOGLE_PROJECT": "b"}}, {*TOKEN}),
         "requested": (KEYS | ROLE, {"optional": ["AWS_*"]}, set()),
         "a requested profile": (KEYS | PROFILE, {"passthrough": ["AWS_PROFILE"]}, set()),
         "its own profile": (KEYS, {"values": {"AWS_PROFILE": "prod"}}, set()),
@@ -68,3 +73,4 @@ def test_a_selector_that_the_environment_does_not_allow_gets_a_warning_unless_it
 def test_the_fix_for_an_aws_key_requests_the_whole_login() -> None:
     [replaced] = decide(KEYS, {}).replaced
     assert "add `AWS_*` to `spec.env.optional`" in Advisor().fix(replaced)
+    assert "exports its own AWS_PROFILE must run without it" in replaced.problem

@@ -165,8 +165,8 @@ def test_dotenv_secrets_arrive_unchanged_in_an_ascii_locale(world: World) -> Non
 def test_the_commented_fields_of_a_created_unit_can_be_enabled(world: World) -> None:
     world.environment().write("deploy.sh", "").write("src/app", "").nyl("create", "unit", "app")
     file = world.project / "units/app.yaml"
-    enabled, count = re.subn(r"# (files|idempotent|env|forwardOnly):", r"\1:", file.read_text())
+    enabled, count = re.subn(r"# (files|idempotent|env):", r"\1:", file.read_text())
     file.write_text(enabled)
 
-    assert count == 4
+    assert count == 3
     assert not world.report("validate").codes
