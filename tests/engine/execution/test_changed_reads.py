@@ -184,10 +184,11 @@ def test_a_dependency_with_rerun_still_runs_the_script(world: World) -> None:
 def test_a_backfill_does_not_stop_the_releases_of_the_application(world: World, built_in: str) -> None:
     for name in ("dev", "shared"):
         world.environment(name, unitSelector={"matchLabels": {"in": name}})
-    world.write("app/main.py", "").write("app/old/models.py", "").write("uv.lock", "")
+    world.write("app/main.py", "").write("app/old/models.py", "").write("uv.lock", "").write("README.md", "")
     world.unit("image", files=["app"], labels={"in": built_in})
-    deploy(world.unit("backfill", script="cat app/*.py app/old/* uv.lock", labels={"in": "dev"}))
+    deploy(world.unit("backfill", script="cat app/*.py app/old/* uv.lock README.md", labels={"in": "dev"}))
 
-    world.write("app/main.py", "2").write("app/new.py", "").remove("app/old/models.py").write("uv.lock", "2").commit()
+    world.write("app/main.py", "2").write("app/new.py", "").remove("app/old/models.py").write("uv.lock", "2")
+    world.write("README.md", "2").commit()
 
     assert world.reconcile().verdicts()["backfill"] == "current"
