@@ -64,7 +64,7 @@ def select_inputs(
         if ignore_file is not None:
             selection.ignore_files.append((group.source, ignore_file))
             selection.warnings += _encoding_warnings(unit, tree_of(content), ignore_file.path)
-        for glob, matched in _match_globs(group, content, tree_of(content), ignore_file).items():
+        for glob, matched in _match_globs(group, content, tree_of(content), ignore_file, unit.is_script).items():
             paths_by_glob[group.source][glob] = tuple(file.path for file in matched)
             found.update((file.path, file) for file in matched)
 
@@ -86,16 +86,18 @@ def select_inputs(
 
 
 def _match_globs(
-    group: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None
+    group: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None, is_script: bool
 ) -> dict[str, tuple[MatchedFile, ...]]:
     """Return each glob's files, without those that a later `!` glob excludes."""
+    # An inline script has no file to list, but may have to exclude one that it reads.
+    only_excludes_reads = is_script and all(glob.startswith("!") for glob in group.globs)
     matches: dict[str, tuple[MatchedFile, ...]] = {}
     for glob in group.globs:
         paths_to_remove = None if _lists_directories(group) else content.excluded_by(glob)
         if paths_to_remove is None:  # This is not a `!` glob, so it selects files.
             matches[glob] = _match_glob(glob, group, content, tree, ignore_file)
             continue
-        if not matches:
+        if not matches and not only_excludes_reads:
             raise NylError(
                 Code.SOURCE_INPUT,
                 f"The input path {glob} has no earlier glob to exclude files from.",

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from nyl.report.markdown.workflow_approvals import paused_units, waiting_units
-from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.declarations import command, from_unit
 from tests.support.worlds.world import World
 
 pytestmark = [pytest.mark.linux, pytest.mark.slow]
@@ -45,8 +45,8 @@ def test_an_idempotent_script_runs_once_for_each_change(world: World) -> None:
 def test_the_plan_and_the_status_name_the_file(world: World) -> None:
     publishing(world).write("site/robots.txt", "2").commit()
 
-    for command in (["plan"], ["status"], ["plan", "--explain", "publish"]):
-        assert "site/robots.txt" in world.nyl(*command, "-e", "dev", exits=None).stdout
+    for arguments in (["plan"], ["status"], ["plan", "--explain", "publish"]):
+        assert "site/robots.txt" in world.nyl(*arguments, "-e", "dev", exits=None).stdout
 
 
 def test_other_edits_run_nothing(world: World) -> None:
@@ -153,6 +153,16 @@ def test_listing_the_file_runs_the_script_and_excluding_it_does_not(world: World
     world.reconcile()
 
     assert (world.ran(), world.reconcile().verdicts()) == (ran, {"seed": "current"})
+
+
+def test_an_inline_script_without_files_can_exclude_the_file(world: World) -> None:
+    inline = ["sh", "-c", SEED["script"]]
+    deploy(world.write("units/seed.yaml", command("seed", inline))).write("lib/helper.sh", "# A comment\n").commit()
+    world.reconcile(exits=2)
+
+    world.write("units/seed.yaml", command("seed", inline, files=["!lib/helper.sh"])).commit()
+
+    assert world.reconcile().verdicts() == {"seed": "current"}
 
 
 def test_excluding_a_deleted_file_ends_the_wait(world: World) -> None:
