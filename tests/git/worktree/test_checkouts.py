@@ -1,5 +1,6 @@
 import os
 import shutil
+import time
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -226,18 +227,23 @@ def test_one_watch_reports_the_reads_of_each_use(checkouts: Checkouts) -> None:
     for path in ("a/one", "README.md"):
         assert checkouts.is_fresh()  # This reads every file.
         assert checkouts.slot.watch_reads() is watch
-        (checkouts.tree / path).read_bytes()
-        assert watch.read_files() == {path}
+        with watch.recording() as read:
+            (checkouts.tree / path).read_bytes()
+        assert read == {path}
 
 
 @pytest.mark.linux
-def test_reads_that_overflow_the_queue_are_omitted(checkouts: Checkouts) -> None:
+def test_more_reads_than_the_kernel_queues_are_recorded(checkouts: Checkouts) -> None:
     watch = checkouts.slot.watch_reads()
     assert watch is not None
-    for number in range(int(Path("/proc/sys/fs/inotify/max_queued_events").read_text())):
-        (checkouts.tree / ("run.sh", "README.md")[number % 2]).read_bytes()
-    (checkouts.tree / "a/one").read_bytes()
-    assert watch.read_files() == {"run.sh", "README.md"}
+    queued = int(Path("/proc/sys/fs/inotify/max_queued_events").read_text())
+    with watch.recording() as read:
+        for _ in range(3):
+            for number in range(queued // 2):
+                (checkouts.tree / ("run.sh", "README.md")[number % 2]).read_bytes()
+            time.sleep(0.2)  # The thread needs its turn even on a busy machine.
+        (checkouts.tree / "a/one").read_bytes()
+    assert read == {"run.sh", "README.md", "a/one"}
 
 
 @pytest.mark.parametrize("spare", [0, 1])
