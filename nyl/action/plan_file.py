@@ -110,7 +110,8 @@ def plan_approvals(inputs: ActionInputs) -> tuple[str, ...]:
 def _may_approve(inputs: ActionInputs, environment: str, name: str, unit: Mapping[str, Any]) -> bool:
     if unit["action"] == Action.TEARDOWN:
         return inputs.approve_plan and allows_teardown(inputs, environment, name)
-    if unit.get("awaitsEdit"):  # Approving the plan must not repeat a one-off script for an unlisted file.
+    # Approving the plan must not repeat a one-off script, whether for an unlisted file or in a rollback.
+    if unit.get("awaitsEdit") or unit.get("cause") == Cause.OLDER_SCRIPT:
         return False
     return is_manual(unit) or (inputs.approve_plan and unit["action"] == Action.AWAIT_APPROVAL)
 

@@ -159,7 +159,7 @@ def _rerun_scripts(survey: Survey, to_recover: Collection[str]) -> Iterator[str]
 
 
 def _is_left_as_is(survey: Survey, name: str) -> bool:
-    """Return whether the rollback skips a unit, because it has `forwardOnly: true` or is already current."""
+    """Return whether the rollback leaves a unit, as one that is forward-only, current or awaits a person."""
     resolution = survey.resolutions[name]
     # Only a skipped `forwardOnly` unit has a `kept_commit`, and consumers may read only a current receipt.
     return bool(resolution.kept_commit) or resolution.decision.readable

@@ -84,7 +84,7 @@ class Forks:
     def keeps(self, document: DesiredUnit, recorded: str, *, is_forward_only: bool) -> bool:
         """Return whether a unit that the source commit lacks must stay. The commit `recorded` declares the unit.
 
-        A hotfix keeps the units that it did not remove itself. A rollback keeps only those with `forwardOnly: true`.
+        A hotfix keeps the units that it did not remove itself. A rollback keeps only those that must not run twice.
         """
         fork = self._fork(recorded)
         has_removed = partial(self._source_removed, document, fork.bases)

@@ -58,6 +58,11 @@ class Approvals(Struct, frozen=True):
         """Whether any approval was given."""
         return self.everything or bool(self.digests)
 
+    @property
+    def named_by_person(self) -> frozenset[str]:
+        """The units that a person has approved with `--approve UNIT`, without a digest."""
+        return frozenset(unit for unit, digest in self.digests.items() if digest is None) - self.copied
+
     def without_digest(self, declared: Iterable[str]) -> frozenset[str]:
         """Return the units that are approved without a digest: by name, or all `declared` ones with --approve-all."""
         approved = declared if self.everything else self.digests

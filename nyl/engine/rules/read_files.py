@@ -32,7 +32,7 @@ def script_key(
 ) -> str:
     """Return the execution key of a Command that has run before. `deployed` is the document of its receipt."""
     key = key_for_receipt(driver, spec, inputs, receipt, deployed)
-    if key == receipt.execution_key or (deployed and _declares_same_inputs(driver, spec, inputs, receipt, deployed)):
+    if key == receipt.execution_key or (deployed and declares_same_inputs(driver, spec, inputs, receipt, deployed)):
         return key_with_reads(receipt.execution_key, changed)
     return key
 
@@ -42,7 +42,7 @@ def key_with_reads(key: str, changed: Sequence[ChangedRead]) -> str:
     return digest([key, {file.name: file.new for file in changed}]) if changed else key
 
 
-def _declares_same_inputs(
+def declares_same_inputs(
     driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt, deployed: DesiredUnit
 ) -> bool:
     """Compare with the deployed document, because the receipt's key may come from `key_with_reads`.

@@ -31,7 +31,7 @@ def keeps_unit(relation: Relation, has_removed: Callable[[], bool], *, is_forwar
     """
     if relation is Relation.CONTAINS:
         return False
-    # Deploying an ancestor is a deliberate rollback, which spares only units with `forwardOnly`, such as migrations.
+    # Deploying an ancestor is a deliberate rollback, which spares only migrations and other one-off scripts.
     if relation is Relation.OLDER:
         return is_forward_only
     # A hotfix must not undo the changes that it merely lacks. An unknown history is treated the same way.

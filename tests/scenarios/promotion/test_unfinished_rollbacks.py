@@ -38,6 +38,7 @@ def test_a_rollback_that_fails_before_its_unit_starts_is_failed_until_it_is_fini
     assert status.verdicts() == {"app": "failed", "other": "current"}
     assert "has not restored app." in status.stdout
     assert "was rolled back" not in status.stdout
+    assert failed.nyl("status", "-e", "dev", exits=3).stderr.count("nyl reconcile") == 1
 
     failed.environ[TOKEN] = "value-of-the-token"
     [step] = status.environment()["incident"]["rollback"]

@@ -101,6 +101,7 @@ class World:
 
         That script logs the unit's name for `ran`, runs `script`, and then writes `writes` as the unit's outputs.
         A string output may use shell variables. Unless `outputs` is given, each output has the type of its value.
+        The script sets `forwardOnly: false`, so that a rollback runs it. Pass `forwardOnly=None` to omit that field.
         """
         body = f'echo {name} >> "{_LOG}"\n{textwrap.dedent(script)}\n'
         if writes:
@@ -109,6 +110,10 @@ class World:
         path = f"scripts/{name}.sh"
         self.write(path, declarations.shell(body))
         spec = {"files": [path]} | spec
+        if not spec.get("idempotent"):
+            spec.setdefault("forwardOnly", False)
+        if spec.get("forwardOnly") is None:
+            spec.pop("forwardOnly", None)
         return self.write(f"units/{name}.yaml", declarations.command(name, [f"./{path}", *arguments], labels, **spec))
 
     def pair(self) -> "World":

@@ -1,0 +1,68 @@
+"""Find out whether a run would replace a script that may be a migration with an older version.
+
+Suppose that `grant` ran at commit B. `--source A` has an older version of it. So does a revert of B, but that is an
+ordinary release, which runs the script. `engine/rules/older_scripts.py` has the rules.
+"""
+
+from contextlib import suppress
+
+from msgspec import Struct
+
+from nyl.core import pointers
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.promotions import Promotions
+from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.resolution.forks import Forks
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.older_scripts import may_change, protected_version
+from nyl.state.model.documents import DesiredUnit
+
+
+class OlderScripts(Struct, frozen=True):
+    """Compares the scripts of a run's source with their deployed versions."""
+
+    prepared: PreparedEnvironment
+    promotions: Promotions
+    forks: Forks
+
+    def newer_version(self, unit: CheckedUnit, ledger: Ledger) -> DesiredUnit | None:
+        """Return a script's deployed document if the run goes behind it, and that needs a person's approval."""
+        # A preview's data is disposable, and its branch is routinely rewritten.
+        if not unit.is_script or self.prepared.environment.is_preview:
+            return None
+        deployed = protected_version(unit.rendered.spec, ledger.desired_of(unit.name), ledger.observed_of(unit.name))
+        if deployed is None:
+            return None
+        if self._has_rolled_back_value(unit, deployed):
+            return deployed
+        # Without the deployed commit's history, `is_older` returns None, and running the script would be a guess.
+        if self._is_chosen(ledger) and self.forks.is_older(unit.name, deployed.source_commit) is not False:
+            return deployed
+        return None
+
+    def may_go_back(self, unit: CheckedUnit, ledger: Ledger) -> bool:
+        """Return whether a script may need that approval once its producers have run."""
+        deployed = self.newer_version(unit, ledger)
+        if deployed is None:
+            return False
+        return may_change(unit.driver, self.promotions.spec(unit), self.prepared.inputs[unit.name].record, deployed)
+
+    def _is_chosen(self, ledger: Ledger) -> bool:
+        """Return whether --source, a pin or a rollback has selected the source commit."""
+        source = self.prepared.source
+        if source.override or source.is_promoted_rollback or self.prepared.environment.source.commit:
+            return True
+        # `nyl status` compares with the commit of an unfinished rollback, although it has no --source.
+        pause = ledger.snapshot.pause
+        return pause is not None and pause.current_commit == source.commit
+
+    def _has_rolled_back_value(self, unit: CheckedUnit, deployed: DesiredUnit) -> bool:
+        """Return whether the rollback of a promotion replaces one of a script's values, such as its image."""
+        values = self.promotions.values(unit)
+        for reference in unit.promotions:
+            if reference.pointer not in values or not self.promotions.records[reference.path].rollback:
+                continue
+            with suppress(KeyError):  # The deployed version did not read the value.
+                if pointers.get(deployed.resolved_spec, reference.pointer) != values[reference.pointer]:
+                    return True
+        return False
