@@ -106,6 +106,24 @@ def test_a_pin_of_an_older_commit_waits(tmp_path):
 
 
 @long
+def test_the_rollback_of_a_promoted_value_waits(tmp_path):
+    world = Database(tmp_path)
+    world.environment("dev", unitSelector={"matchLabels": {"in": "dev"}})
+    world.environment("prod", unitSelector={"matchLabels": {"in": "prod"}})
+    image = {"fromPromotion": {"path": pipeline.PATH, "value": "image"}}
+    world.append("grant", image, labels={"in": "prod"}).unit("build", labels={"in": "dev"}, writes={"image": "A"})
+    first = pipeline.declare_path(world, to={"environment": "prod"}).initialise("dev", "prod").release()
+    world.unit("build", labels={"in": "dev"}, writes={"image": "B"}).release()
+
+    pipeline.promote(world, "--revision", first, "--reason", "rollback")
+
+    line = approval(world.reconcile("-e", "prod", exits=2))
+    assert world.received() == "AB"
+    paste(world, line)
+    assert world.received() == "ABA"
+
+
+@long
 def test_a_hotfix_runs_only_its_own_version_of_the_script(tmp_path):
     world = released(tmp_path)
     world.environment("prod", source=SOURCES["branch"], protectedRefs=["main", "hotfix"]).commit()
