@@ -23,6 +23,7 @@ def recording(release: str, venv: Path) -> Iterator[World]:
     os.environ["NYL_EXE"] = str(venv / "bin/nyl")
     with tempfile.TemporaryDirectory() as directory:
         world = World(Path(directory), url=REMOTE_URL)
+        world.forward_only = None
         (world.tmp / "sitecustomize.py").write_text(_FIXED_HOST_NAME)
         world.environ |= {"PYTHONPATH": directory, "USER": "ci"}
         world.git("config", "user.name", "CI")

@@ -38,6 +38,7 @@ def save(world: World, release: str) -> None:
 def restore(directory: Path, release: str) -> World:
     """Create the recorded remote and a fresh clone."""
     world = World(directory, url=REMOTE_URL)
+    world.forward_only = None
     stream = unquote_to_bytes((FIXTURE / release / "repository.txt").read_text())
     subprocess.run(["git", "fast-import", "--quiet"], input=stream, cwd=world.origin, env=world.environ, check=True)
     world.git("fetch", "-q", "origin", "main")

@@ -99,7 +99,8 @@ def _lifecycle(unit: Unit) -> dict[str, object]:
 def _command(name: str, unit: Unit) -> str:
     idempotent = name != NOT_IDEMPOTENT
     values: dict[str, object] = {"VERSION": str(unit.version)}
-    spec = {"files": ["unit.sh"], "idempotent": idempotent, "env": {"values": values}} | _lifecycle(unit)
+    spec = {"files": ["unit.sh"], "idempotent": idempotent, "forwardOnly": False, "env": {"values": values}}
+    spec |= _lifecycle(unit)
     if name == "image":
         values["VERSION"] = f"{unit.generation}.{unit.version}"
         spec["outputs"] = {"reference": {"type": "string"}}

@@ -137,12 +137,13 @@ def _command(unit: Unit, settings: list, style: Style) -> dict[str, object]:
     if unit.attests:
         return {"command": ["sh", "-c", _PASS, *settings], "idempotent": True, "attestations": [{"name": "works"}]}
     if not unit.resource:
-        return {"command": ["true", *settings]}
+        return {"command": ["true", *settings], "forwardOnly": False}
     identity = [COMMAND, unit.resource, unit.owner]
     spec = {
         "command": ["missing-tool" if unit.broken else "sh", "cloud.sh", "apply", *identity, *settings],
         "files": ["cloud.sh"],
         "idempotent": style.idempotent and not unit.one_off,
+        "forwardOnly": False,  # so that a rollback runs it; `_lifecycle` overrides this for a migration
         "outputs": _OUTPUTS,
         "env": {"secrets": {"KEY": f"{unit.resource}-key"}},
     }

@@ -53,6 +53,8 @@ class World:
         self.root = tmp / "work"
         self.log = tmp / "ran.log"
         self.project = self.root / folder
+        self.forward_only: bool | None = False
+        """The default `forwardOnly` of a script that is not idempotent. None omits it, as early releases require."""
         if not self.root.exists():
             self._create(remote, object_format, url or str(self.origin))
 
@@ -101,7 +103,7 @@ class World:
 
         That script logs the unit's name for `ran`, runs `script`, and then writes `writes` as the unit's outputs.
         A string output may use shell variables. Unless `outputs` is given, each output has the type of its value.
-        The script sets `forwardOnly: false`, so that a rollback runs it. Pass `forwardOnly=None` to omit that field.
+        By default, a rollback runs the script. With `forwardOnly=None`, which omits the field, it waits for a person.
         """
         body = f'echo {name} >> "{_LOG}"\n{textwrap.dedent(script)}\n'
         if writes:
@@ -111,7 +113,7 @@ class World:
         self.write(path, declarations.shell(body))
         spec = {"files": [path]} | spec
         if not spec.get("idempotent"):
-            spec.setdefault("forwardOnly", False)
+            spec.setdefault("forwardOnly", self.forward_only)
         if spec.get("forwardOnly") is None:
             spec.pop("forwardOnly", None)
         return self.write(f"units/{name}.yaml", declarations.command(name, [f"./{path}", *arguments], labels, **spec))
