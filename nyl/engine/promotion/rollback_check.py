@@ -148,6 +148,8 @@ def _rerun_scripts(survey: Survey, to_recover: Collection[str]) -> Iterator[str]
         status = resolution.status
         if not unit.is_script or recorded is None or _is_left_as_is(survey, name):
             continue
+        if resolution.may_go_back:  # It will wait for a person instead.
+            continue
         if name in to_recover:
             yield name
         elif status is DecisionStatus.BLOCKED or resolution.key is None:

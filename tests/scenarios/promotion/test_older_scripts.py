@@ -183,6 +183,13 @@ def test_yes_at_a_terminal_does_not_approve_a_manual_unit(tmp_path):
 
 
 @long
+def test_yes_at_a_terminal_leaves_out_a_script_that_approve_leaves_out(tmp_path):
+    world = chained(tmp_path)
+    in_terminal(world, "rollback -e prod --approve deploy", "y\n", exits=2)
+    assert world.ran() == ["build", "deploy"]
+
+
+@long
 def test_a_waiting_script_protects_the_producers_of_its_deployed_version(tmp_path):
     world = Database(tmp_path)
     world.append("app", "A").declare().release()
