@@ -1,5 +1,6 @@
 """The second job of the operation `rollback` applies the choice in a release's plan file."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -20,9 +21,13 @@ def world(tmp_path: Path, release: str) -> World:
     return world
 
 
-def roll_back(world: World, release: str, environment: str) -> StepsRun:
-    plan = FIXTURE / release / f"rollbacks/{environment}-plan.json"
-    form = {"operation": "rollback", "environment": environment, "reason": "Outage"}
+def plan_file(release: str, environment: str) -> Path:
+    return FIXTURE / release / f"rollbacks/{environment}-plan.json"
+
+
+def roll_back(world: World, release: str, environment: str, **approval: str) -> StepsRun:
+    plan = plan_file(release, environment)
+    form = {"operation": "rollback", "environment": environment, "reason": "Outage"} | approval
     return dispatched_step(world, command="operate", plan_file=str(plan), on_pause="stop", **form)
 
 
@@ -30,7 +35,12 @@ def roll_back(world: World, release: str, environment: str) -> StepsRun:
     ("environment", "unit"), [pytest.param("dev", "build", marks=pytest.mark.long), ("staging", "deploy")]
 )
 def test_a_plan_file_restores_the_previous_release(world: World, release: str, environment: str, unit: str) -> None:
-    step = roll_back(world, release, environment)
+    # The recorded scripts set neither `idempotent` nor `forwardOnly`, so the rollback needs their digests.
+    waiting = roll_back(world, release, environment)
+    assert (waiting.failed, world.ran()) == (True, []), waiting.text
+    planned = json.loads(plan_file(release, environment).read_text())["environments"][environment]["units"][unit]
+
+    step = roll_back(world, release, environment, id=f"{unit}={planned['executionKey']}")
 
     assert (step.failed, world.ran()) == (False, [unit]), step.text
     recorded = world.stored("desired/environment.yaml", "desired", environment)
