@@ -77,6 +77,13 @@ class Forks:
             return self._is_older_in_hotfix(unit, recorded, fork.bases)
         return fork.relation is Relation.OLDER
 
+    def lacks_changes(self, unit: str, recorded: str) -> bool | None:
+        """Like `is_older`, but the answer is also yes if a hotfix has changed another of the unit's files or fields."""
+        fork = self._fork(recorded)
+        if fork.relation is Relation.DIVERGED:
+            return any(self._lacks_recorded_changes(unit, recorded, base) for base in fork.bases)
+        return self.is_older(unit, recorded)
+
     def is_diverged(self, recorded: str) -> bool:
         """Return whether neither the source commit nor a recorded one contains the other, as with a hotfix."""
         return self._fork(recorded).relation is Relation.DIVERGED
@@ -160,7 +167,7 @@ class Forks:
         """Return whether the source lacks a change that was made to a unit between `base` and `recorded`."""
         # If the recorded branch was squash-merged, the source has its changes but not its commits, so compare contents.
         versions = self._versions
-        # The hotfix has not changed this unit. If the recorded version cannot be read, assume that it is the newer one.
+        # If the recorded version cannot be read, assume that it is the newer one.
         # For example, a commit from --worktree may exist only in the state repository.
         if self._workspace.objects.resolve(recorded) is None:
             return True

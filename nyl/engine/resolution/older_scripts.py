@@ -35,10 +35,17 @@ class OlderScripts(Struct, frozen=True):
             return None
         if self._has_rolled_back_value(unit, deployed):
             return deployed
-        # Without the deployed commit's history, `is_older` returns None, and running the script would be a guess.
-        if self._is_chosen(ledger) and self.forks.is_older(unit.name, deployed.source_commit) is not False:
+        # Without the deployed commit's history, the answer is None, and running the script would be a guess.
+        if self._is_chosen(ledger) and self.forks.lacks_changes(unit.name, deployed.source_commit) is not False:
             return deployed
         return None
+
+    def is_rollback(self, unit: CheckedUnit, ledger: Ledger) -> bool:
+        """Return whether the run restores a commit that is known to be older than a script's deployed one."""
+        recorded = ledger.desired_of(unit.name)
+        if recorded is None or not self._is_chosen(ledger):
+            return False
+        return self.forks.is_older(unit.name, recorded.source_commit) is True
 
     def may_go_back(self, unit: CheckedUnit, ledger: Ledger) -> bool:
         """Return whether a script may need that approval once its producers have run."""

@@ -75,9 +75,55 @@ def test_a_rollback_restores_the_consumers_and_the_fix_repeats_nothing(tmp_path,
 def test_the_status_prints_one_command_that_finishes_the_rollback(tmp_path, source):
     world = released(tmp_path, source)
     world.roll_back(exits=2)
-    assert world.nyl("status", "-e", "prod", exits=2).stderr.count("nyl reconcile") == 1
+    assert world.nyl("status", "-e", "prod", exits=2).stderr.count("--approve grant") == 1
 
     paste(world, approval(world.report("status", "-e", "prod", exits=2)))
+
+    assert world.received() == "ABA"
+
+
+@long
+def test_the_command_of_the_status_expires_with_the_fix(tmp_path):
+    world = released(tmp_path)
+    world.roll_back(exits=2)
+    line = approval(world.report("status", "-e", "prod", exits=2))
+    world.fix()
+
+    paste(world, line, exits=2)
+
+    assert (world.received(), world.live()) == ("AB", "v3")
+
+
+def reading(tmp_path, **spec):
+    """`grant` appends the file `grant.sql`, which is A in the tag `v1`."""
+    world = Database(tmp_path).write("grant.sql", "A\n").write("main.py", "1\n")
+    script = f"cat grant.sql >> '{tmp_path}/grant-'$NYL_ENVIRONMENT"
+    world.unit("grant", script=script, **{"forwardOnly": None} | spec).declare()
+    world.environment("prod", source=SOURCES["branch"], protectedRefs=["main", "hotfix"]).release()
+    world.git("tag", "v1")
+    return world.write("grant.sql", "B\n")
+
+
+@long
+def test_a_hotfix_of_another_listed_file_waits(tmp_path):
+    world = reading(tmp_path, files=["grant.sql", "main.py"])
+    world.release()
+    world.git("checkout", "-qb", "hotfix", "v1")
+    world.write("main.py", "2\n").commit(branch="hotfix")
+
+    world.reconcile("-e", "prod", "--source", "hotfix", exits=2)
+
+    assert world.received() == "AB"
+
+
+@long
+@pytest.mark.linux
+def test_a_rollback_restores_an_unlisted_file_of_a_declared_script(tmp_path):
+    world = reading(tmp_path, files=["main.py"], forwardOnly=False)
+    world.commit()
+    world.reconcile("-e", "prod", "--approve", "grant")
+
+    world.roll_back()
 
     assert world.received() == "ABA"
 

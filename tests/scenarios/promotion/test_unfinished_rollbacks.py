@@ -71,4 +71,4 @@ def test_a_unit_that_waits_in_a_rollback_gets_a_fix_that_restores_it(world: Worl
 
     assert "has not restored app." in status.stdout
     [fix] = (each["fix"] for each in status.diagnostics if each.get("unit") == "app")
-    assert f"--source {good[:12]}" in fix
+    assert f"nyl rollback -e dev --revision {good}..{good[:12]} --yes --approve app" in fix
