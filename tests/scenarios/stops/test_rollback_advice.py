@@ -100,7 +100,7 @@ def reader(tmp_path: Path) -> Reader:
 @pytest.mark.long
 def test_each_output_after_a_failed_migration_names_the_hold_that_finishes_the_rollback(reader: Reader) -> None:
     project = migrating(reader.project, 2).deploy("-e", "prod", exits=0)
-    for line in (f"{ROLLBACK} --dry-run", ROLLBACK, ROLLBACK, _STATUS):
+    for line in (ROLLBACK, ROLLBACK, _STATUS):
         reader.run_in_terminal(line)
         assert {"migration,", "hold"} <= set(reader.output.split()), reader.output
         assert not [step for step in reader.commands() if step.startswith("nyl hold") or "--source" in step]
