@@ -199,7 +199,7 @@ class DisplayMasker(Masker):
         Method            Used for                          In text    In `portable`    In `secrets`
         add               the unit's secrets                yes        yes              yes
         hide              Terraform's sensitive values      yes        yes              no
-        hide_variables    secret variables                  yes        no               no
+        hide_variables    secret variables, old secrets     yes        no               no
         request           `add-mask` commands of any unit   yes        no               no
 
     `names` are the unit's and its environment's names. An `add-mask` value that is part of a name is not masked.
@@ -232,7 +232,7 @@ class DisplayMasker(Masker):
         self.unhashable.add(*(value for value in hidden if any(value in secret for secret in secrets)))
 
     def hide_variables(self, values: Iterable[str], names: Collection[str] = ()) -> None:
-        """Mask the values of secret variables in text only, unless they are part of one of the `names`."""
+        """Mask secret variables or previous values in text only, unless they are part of one of the `names`."""
         super().add(*secret_texts(values, names))
 
     def request(self, values: Sequence[str]) -> None:

@@ -20,7 +20,9 @@ from collections.abc import Callable
 
 from nyl.core.mask_commands import is_command, mentions_command, requested_values, without_value
 from nyl.core.masking import MASK, Masker
+from nyl.core.structs import replace
 from nyl.core.text import without_colours, without_moves
+from nyl.core.tool_result import ToolResult
 
 LONGEST_LINE = 64 * 1024
 """Lines with more characters are shown in chunks."""
@@ -86,6 +88,11 @@ class LastLines:
     def text(self) -> str:
         """The same lines with their indentation, which a traceback needs to be readable."""
         return "\n".join(line[:_TAIL_WIDTH] for line in self._lines)
+
+    def update(self, result: ToolResult) -> ToolResult:
+        """Return a tool's result with these lines as the end of its output."""
+        lines = self.lines
+        return replace(result, last_line="".join(lines[-1:]), last_lines=lines, last_output=self.text)
 
     def mask_again(self, masker: Masker) -> None:
         """Mask the values that were registered after a line had arrived.
