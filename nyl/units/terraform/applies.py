@@ -29,11 +29,13 @@ from nyl.units.terraform.actions import skipped_by_retry
 from nyl.units.terraform.apply_output import ApplyMessages
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.failures import command_error
+from nyl.units.terraform.foreign_outputs import mask_foreign_outputs
 from nyl.units.terraform.held_output import HeldOutput
 from nyl.units.terraform.lost_outputs import output_losses, stops_readers
 from nyl.units.terraform.options import lock_options
 from nyl.units.terraform.ownership import claim_new_state
 from nyl.units.terraform.plans import SavedPlan, with_document
+from nyl.units.terraform.remote_states import in_state
 from nyl.units.terraform.replacements import keeps_resources, routine_types, with_routine
 from nyl.units.terraform.saved_plans import PriorState, outputs_of
 from nyl.units.terraform.sensitive import may_generate_sensitive_values
@@ -107,7 +109,9 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
         raise
     # Without a prediction, `claim_new_state` reads the state, and masks the sensitive values in it.
     new_state = claim_new_state(workdir, predicted)
-    held_outputs.release_stdout()
+    with suppress(TerraformError):  # After a timeout, the result must still be recorded, but the outputs are not shown.
+        mask_foreign_outputs(workdir, [each for each in in_state(new_state) if each.address in plan.deferred_reads])
+        held_outputs.release_stdout()
     if plan.is_empty:
         return Applied(messages, keeps_outputs=True, keeps_resources=True, removes_output=False)
     # Compare the actual outputs, because an output that is "known after apply" often keeps its value, and an old

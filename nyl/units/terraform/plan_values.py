@@ -90,6 +90,16 @@ def object_address(resource: Mapping[str, Any]) -> str:
     return f"{resource['address']}{deposed}"
 
 
+def instance_address(resource: Mapping[str, Any], instance: Mapping[str, Any]) -> str:
+    """Return the address of a resource's instance in a state file, such as `module.db.data.aws_vpc.main["eu"]`."""
+    mode = "data" if resource.get("mode") == "data" else None
+    name = ".".join(filter(None, (resource.get("module"), mode, resource.get("type"), resource.get("name"))))
+    key = instance.get("index_key")
+    if key is None:
+        return name
+    return name + json.dumps([key], ensure_ascii=False).replace("${", "$${").replace("%{", "%%{")  # HCL's escapes
+
+
 def redact(value: Any, unknown: Any, sensitive: Any) -> Any:
     """Put `UNKNOWN` or `SENSITIVE` in `value` wherever the tree `unknown` or `sensitive` has `true`."""
     if sensitive is True:

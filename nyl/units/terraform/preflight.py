@@ -121,7 +121,7 @@ def exposed_secrets(
 ) -> Iterator[Diagnostic]:
     """Warn about each secret in an input variable that is neither `sensitive` nor `ephemeral`.
 
-    Terraform prints such a variable's old and new value, but nyl can mask only a secret's current value.
+    Terraform prints such a variable's previous value, which nyl recognizes only beside the new one.
     """
     secrets = {variable: f"secret {key}" for variable, key in spec.get("env", {}).get("secrets", {}).items()}
     for variable, secret in (secrets | dict.fromkeys(github_secrets, "a GitHub secret")).items():

@@ -6,7 +6,7 @@ as sensitive. Neither variable is declared as sensitive, but the plan shows only
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from msgspec import Struct
@@ -30,9 +30,11 @@ class ShownValues(Struct, frozen=True):
     planned: frozenset[str]
     """The new values outside tags and labels, with each resource's `count` and `for_each` keys."""
     sensitive: frozenset[str]
+    mask: Callable[[str], str]
+    """Hides what nyl masks although the plan does not mark it, such as the password in a remote state."""
 
     @classmethod
-    def of(cls, plan: Mapping[str, Any]) -> "ShownValues":
+    def of(cls, plan: Mapping[str, Any], mask: Callable[[str], str]) -> "ShownValues":
         """Read the output of `show -json`."""
         resources = [each for each in plan.get("resource_changes", ()) if each["change"].get("after") is not None]
         changes = [*(each["change"] for each in resources), *plan.get("output_changes", {}).values()]
@@ -41,7 +43,7 @@ class ShownValues(Struct, frozen=True):
         declared = plan.get("configuration", {}).get("root_module", {}).get("variables", {})
         variables = plan.get("variables", {})
         sensitive += [[variables[name]] for name in variables if declared.get(name, {}).get("sensitive")]
-        return cls(frozenset(_texts(planned, skips_metadata=True)), frozenset(_texts(sensitive)))
+        return cls(frozenset(_texts(planned, skips_metadata=True)), frozenset(_texts(sensitive)), mask)
 
     def shows(self, text: str) -> bool:
         """Return whether the plan shows an environment variable's value, or each member of its list or map."""
@@ -52,13 +54,13 @@ class ShownValues(Struct, frozen=True):
     def _shows_member(self, text: str) -> bool:
         # A short value such as `3` occurs in most secrets by chance.
         is_part_of_secret = len(text) >= SHORTEST_MASKED and any(text in each for each in self.sensitive)
-        if text in self.sensitive or is_part_of_secret:
+        if text in self.sensitive or is_part_of_secret or self.mask(text) != text:
             return False
         # The plan shows a switch by what it creates.
         if text in _BOOLEANS or text in self.planned:
             return True
         whole_word = re.compile(rf"(?<![^\W_]){re.escape(text)}(?![^\W_])")
-        return any(map(whole_word.search, self.planned))
+        return any(whole_word.search(self.mask(value)) for value in self.planned if text in value)
 
 
 def _instances(resources: list[Mapping[str, Any]]) -> Iterator[Any]:

@@ -1,5 +1,6 @@
 """A root module masks the sensitive outputs that it reads with `terraform_remote_state`."""
 
+import json
 import os
 import re
 
@@ -84,6 +85,34 @@ def test_a_password_is_masked_in_an_error_and_in_the_teardown_of_a_removed_reade
     assert "no file exists" in printed(world, "plan", "--unit", "app", exits=1)
     world.remove("units/app.yaml").commit()
     assert "db.internal ***" in printed(world, "reconcile", "--allow-teardown")
+
+
+def test_a_password_is_masked_in_the_error_of_a_reader_s_first_plan(world, write_reader):
+    write_reader(body=READER + FAILURE).initialise()
+    assert 'no file exists at "***"' in printed(world, "reconcile", exits=3)
+
+
+def test_the_outputs_of_a_producer_without_secrets_stay_readable_when_the_block_is_removed(world, write_reader):
+    world.write("db/main.tf", (PRODUCER % "public-word").replace("true", "false"))
+    write_reader().initialise().reconcile()
+    write_reader(body="").commit()
+    assert "db.internal public-word" in printed(world, "plan")
+
+
+def test_the_backend_of_a_unit_s_state_is_not_asked_about_its_outputs(world):
+    world.environ["PATH"] = os.pathsep.join([str(tools.tofu().parent), world.environ["PATH"]])
+    with state_server() as server:
+        world.environment().write("db/main.tf", (PRODUCER % "canary-one").replace('"local"', '"http"'))
+        config = json.dumps(server.backend("db"))
+        read = f'data "terraform_remote_state" "db" {{\nbackend = "http"\nconfig = {config}\n}}\n'
+        world.write("app/main.tf", BACKEND % "http" + READER + read)
+        for name in ("db", "app"):
+            spec = {"source": {"path": name}, "backend": server.backend(name)}
+            world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", "OpenTofu", name, spec))
+        world.initialise()
+        for command in ("reconcile", "verify"):
+            log = printed(world, command, "--verbose")
+            assert len(re.findall(r"tofu init -input", log)) == 2, log
 
 
 def test_a_password_that_is_first_read_by_the_apply_is_masked(world, write_reader):

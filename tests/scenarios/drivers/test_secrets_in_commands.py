@@ -1,9 +1,11 @@
 """Marked secrets of each kind go through every command that starts a unit's tool, and appear nowhere afterwards.
 
 The script `job` prints its secrets in each step. The module `app` does so in `prepare`, and plans with the sensitive
-output of `db`. Terraform's states are in a server's memory, so that every file and Git object can be searched.
+outputs of `db` and of another team's state. After a rotation, the plans of `job` and `db` have a secret's previous
+value. Terraform's states are in a server's memory, so that every file and Git object can be searched.
 """
 
+import json
 import os
 from collections.abc import Iterator
 
@@ -41,6 +43,7 @@ token=$(echo cn''ry-obtained-41)
 echo "::add-mask::$token"
 login=${DATABASE#*app:}
 echo "$1: $WORD $PGPASSWORD $token ${login%@*}."
+case $1 in plan | verify) printf -- '-TOKEN=cn''ry-previous-17\\n+TOKEN=%s\\n' "$token" ;; esac
 """
 PRODUCER = """
 terraform {
@@ -48,7 +51,7 @@ terraform {
 }
 variable "admin" {}
 locals { key = sensitive(join("", ["cn", "ry-sensitive-value-36"])) }
-resource "terraform_data" "admin" { input = "db ${file("../version")} ${var.admin}" }
+resource "terraform_data" "admin" { input = "db ${file("../version")} pw=${var.admin}" }
 resource "terraform_data" "key" { input = { key = local.key, version = file("../version") } }
 output "host" { value = "db.internal" }
 output "password" {
@@ -61,20 +64,37 @@ terraform {
   backend "http" {}
 }
 variable "db" {}
+variable "dba" {}
 data "terraform_remote_state" "db" {
   backend = "http"
   config  = { address = var.db }
 }
-locals { db = data.terraform_remote_state.db.outputs }
+data "terraform_remote_state" "dba" {
+  backend = "http"
+  config  = { address = var.dba }
+}
+locals {
+  db  = data.terraform_remote_state.db.outputs
+  dba = data.terraform_remote_state.dba.outputs
+}
+resource "terraform_data" "dba" { input = "${local.dba.host} ${local.dba.password} ${file("../version")}" }
 resource "terraform_data" "app" { input = "${local.db.host} ${local.db.password} ${file("../version")}" }
 """
-MODULES = ("db v1 ***", "db.internal *** v1")
+MODULES = ("db v1 pw=***", "db.internal *** v1", "dba.internal *** v1")
 """What the plans of `db` and `app` show for the first version."""
 
 
 def told(*steps: str) -> list[str]:
     """Return the masked lines that `tell.sh` prints in these steps."""
     return [f"{step}: *** *** *** ***." for step in steps]
+
+
+def foreign_state(password: str) -> bytes:
+    outputs = {
+        "host": {"value": "dba.internal", "type": "string"},
+        "password": {"value": password, "type": "string", "sensitive": True},
+    }
+    return json.dumps({"version": 4, "lineage": "dba", "serial": 1, "outputs": outputs}).encode()
 
 
 def commands(group: click.Group, prefix: str = "") -> Iterator[tuple[str, click.Command]]:
@@ -137,7 +157,9 @@ def world(world: World, server: StateServer) -> World:
 
     db = {"files": files, "env": {"secrets": {"TF_VAR_admin": "admin"}}}
     address = server.backend(f"{NAME}-db")["address"]
-    app = {"files": files, "env": env, "variables": {"db": address}, "prepare": "./tell.sh prepare"}
+    variables = {"db": address, "dba": server.backend("dba")["address"]}
+    server.states["/dba"] = foreign_state("cnry-foreign-one-52")
+    app = {"files": files, "env": env, "variables": variables, "prepare": "./tell.sh prepare"}
     for name, module, spec in (("db", PRODUCER, db), ("app", READER, app)):
         spec |= {"source": {"path": name}, "backend": server.backend(f"{NAME}-{name}")}
         world.write(f"{name}/main.tf", module)
@@ -150,12 +172,14 @@ def test_no_command_reveals_a_secret(world: World, server: StateServer) -> None:
     search.run("reconcile", "", [*told("command", "prepare"), *MODULES])
 
     world.write("version", "v2").commit()
-    search.run("plan", "--preview", [*told("plan", "prepare"), *MODULES, 'key     = "***"'], exits=2)
+    world.environ["NYL_SECRET_ADMIN"] = "cnry-rotated-admin-64"
+    server.states["/dba"] = foreign_state("cnry-foreign-two-53")
+    search.run("plan", "--preview", [*told("plan", "prepare"), *MODULES, 'key     = "***"', "-TOKEN=***"], exits=2)
     search.run("reconcile", "", [*told("command", "prepare"), *MODULES])
     search.run("rollback", "--yes", [*told("command", "prepare"), *MODULES])
 
     server.states["/dev-db"] = server.states["/dev-db"].replace(b"remote-state", b"rotated")
-    search.run("verify", "", [*told("verify", "prepare"), "db.internal *** v1"], exits=3)
+    search.run("verify", "", [*told("verify", "prepare"), "db.internal *** v1", "-TOKEN=***"], exits=3)
 
     world.nyl("hold", "-e", "dev", "--unit", "app")
     search.run("exec", f"--unit app -- import terraform_data.app {IMPORTED_ID} -no-color", told("prepare"), exits=3)
