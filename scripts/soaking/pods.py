@@ -203,6 +203,34 @@ def crash_loop(trial: Trial) -> None:
     trial.expect(trial.run("reconcile", *REAPPLY), "fail", "exited with code 7; 4 restarts")
 
 
+def slow_crash_loop(trial: Trial) -> None:
+    """A container whose third run crashed after 80 seconds does not pass until its fourth has lasted twice as long."""
+    script = f"echo >> /runs/log; case $(wc -l < /runs/log) in 3) sleep 80;; 4) {SERVE};; esac; {CRASH}"
+    workload = service(container(script, volumeMounts=[RUNS]), ready_after=0, volumes=[RUNS_VOLUME])
+    trial.begin(workload)
+    trial.await_container("running", restarts=2)
+    trial.await_container("running", restarts=3)
+    trial.expect(trial.publish(workload, timeout="80s", options=REAPPLY), "fail", "exited with code 7; 3 restarts")
+    trial.record(workload)
+    trial.expect(trial.run("verify"), "fail", "exited with code 7; 3 restarts")
+    trial.expect(trial.publish(workload, options=REAPPLY), "pass", "^$")
+
+
+def worker(trial: Trial) -> None:
+    """A container that regularly exits with 0 passes, and keeps its pass after three restarts."""
+    trial.begin(service(ready_after=0))
+    trial.expect(trial.publish(service(container("sleep 70"), ready_after=0)), "pass", "^$")
+    for restarts in (1, 2, 3):
+        trial.await_container("running", restarts)
+    trial.expect(trial.run("verify"), "pass")
+
+
+def short_timeout(trial: Trial) -> None:
+    """A healthy rollout passes if its timeout ends before the new container is a minute old."""
+    trial.begin(service(ready_after=0))
+    trial.expect(trial.publish(service(container("sleep inf"), ready_after=0), timeout="1m"), "pass", "^$")
+
+
 def migration(trial: Trial) -> None:
     """A failed migration fails before the timeout, and blocks neither the rollback nor its fix."""
     trial.begin(service(ready_after=0))
@@ -234,11 +262,16 @@ SECRET_VOLUME = {"volumes": [{"name": "keys", "secret": {"secretName": "payments
 NO_PODS = resource("ResourceQuota", "pods", {"hard": {"pods": "0"}}, "v1")
 CASES: dict[str, Callable[[Trial], None]] = {
     # The longest cases start first.
+    "slow-crash-loop": slow_crash_loop,
+    "worker": worker,
     "crash-loop": crash_loop,
     "late-database": late_database,
     "migration": migration,
     "restricted-role": restricted_role,
     "crash": fails_with(r"Deployment web \(container web exited with code 7", service(container(CRASH))),
+    "crash-after-ready": fails_with(
+        "container web exited with code 7", service(container(f"sleep 10; {CRASH}"), ready_after=0)
+    ),
     # Argo CD ignores a StatefulSet's `minReadySeconds`, so this one needs a probe.
     "stateful-set": fails_with(
         "container web exited with code 7", service(container(CRASH, readinessProbe=FAILING_PROBE), "StatefulSet")
@@ -275,6 +308,7 @@ CASES: dict[str, Callable[[Trial], None]] = {
         'Job migrate .*serviceaccount "migrator" not found', hook("true", serviceAccountName="migrator"), service()
     ),
     "healthy": healthy,
+    "short-timeout": short_timeout,
 }
 
 

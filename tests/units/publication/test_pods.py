@@ -2,7 +2,7 @@
 
 import math
 from contextlib import nullcontext
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import msgspec
@@ -18,16 +18,17 @@ from nyl.units.publication.live import LiveApplication, Obstacle, Resource
 from tests.support.kubernetes.recorded_pods import recorded
 
 LONG_AGO = "2020-01-01T00:00:00Z"
+IGNORE_HEALTH = "argocd.argoproj.io/ignore-healthcheck"
 HEALTHY = Rollout(healthy=("argocd/web",))
 
 
 class Cluster:
     """Stands in for the destination's `ClusterClient`. `errors` maps a resource to the error of its query."""
 
-    context = None
     cluster = "test"
 
     def __init__(self, case):
+        self.context = SimpleNamespace(deadline=None, cancellation=SimpleNamespace(cancelled=False))
         self.objects = recorded(case)
         self.workload = self.objects["workload"]
         self.errors = {}
@@ -74,8 +75,32 @@ class Cluster:
     def crash(self):
         self.container.update(state=self.container["lastState"], ready=False)
 
-    def keep_running(self):
-        self.seconds += 60
+    def keep_running(self, seconds=60):
+        self.seconds += seconds
+
+    def ago(self, seconds):
+        return datetime.fromtimestamp(self.seconds - seconds, UTC).isoformat()
+
+    def running(self, age=0):
+        """Return the state of a container that started `age` seconds ago."""
+        return {"running": {"startedAt": self.ago(age)}}
+
+    def restart(self, *, restarts, last_run, code=1, age=0):
+        """Let the container run since `age` seconds, after a run of `last_run` seconds."""
+        ended = {"exitCode": code, "startedAt": self.ago(age + last_run), "finishedAt": self.ago(age)}
+        self.container.update(state=self.running(age), lastState={"terminated": ended}, restartCount=restarts)
+
+    def seconds_until_stable(self):
+        self.healthy()
+        return self.inspector.time_until_stable([self.application()]) / timedelta(seconds=1)
+
+
+@pytest.fixture
+def new():
+    """A cluster whose healthy container has just started."""
+    cluster = Cluster("healthy")
+    cluster.container["state"] = cluster.running()
+    return cluster
 
 
 @pytest.fixture
@@ -98,6 +123,7 @@ def watch(monkeypatch, log):
 
         seen = ClusterSnapshot({"argocd/web": cluster.application()}, {})
         monkeypatch.setattr(rollout_watch, "polls", polls)
+        monkeypatch.setattr(rollout_watch, "time", SimpleNamespace(monotonic=lambda: cluster.seconds))
         monkeypatch.setattr(rollout_watch, "published_applications", lambda _: ())
         monkeypatch.setattr(rollout_watch, "_EXPLAIN_SECONDS", 0)
         monkeypatch.setattr(rollout_watch.RolloutWatch, "_look", lambda _: (verdict, seen))
@@ -170,6 +196,124 @@ def test_a_container_from_a_crash_loop_must_run_for_a_minute():
     )
     cluster.seconds += 60
     assert cluster.healthy().state is State.HEALTHY
+
+
+@pytest.mark.parametrize(
+    ("restarts", "last_run", "code", "age", "state"),
+    [
+        pytest.param(6, 300, 1, 120, State.DEGRADED, id="slow-loop"),
+        pytest.param(3, 60, 137, 0, State.DEGRADED, id="fastest-slow-loop"),
+        pytest.param(3, 599, 1, 599, State.DEGRADED, id="slowest-loop"),
+        pytest.param(6, 100, 1, 199, State.DEGRADED, id="almost-twice-as-long"),
+        pytest.param(6, 100, 1, 200, State.HEALTHY, id="twice-as-long"),
+        pytest.param(6, 599, 1, 600, State.HEALTHY, id="ten-minutes"),
+        pytest.param(6, 300, 1, 86_400, State.HEALTHY, id="old-restarts"),
+        pytest.param(6, 600, 1, 0, State.HEALTHY, id="crash-after-a-long-run"),
+        pytest.param(2, 300, 1, 60, State.HEALTHY, id="two-restarts"),
+        pytest.param(6, 300, 0, 0, State.HEALTHY, id="worker"),
+        pytest.param(6, 59, 1, 60, State.HEALTHY, id="waited-for-its-database"),
+    ],
+)
+def test_a_slow_crash_loop_lasts_until_a_run_is_twice_as_long(restarts, last_run, code, age, state):
+    cluster = Cluster("healthy")
+    cluster.restart(restarts=restarts, last_run=last_run, code=code, age=age)
+    assert cluster.healthy().state is state
+
+
+def test_a_verification_fails_a_slow_crash_loop_without_waiting_for_its_next_crash(watch):
+    cluster = Cluster("slow-crash-loop")
+    (finding,) = watch(cluster, HEALTHY, pytest.fail).check(0).findings
+    assert finding.state is State.DEGRADED
+    assert "container web exited with code 7; 3 restarts" in finding.obstacle.problem
+
+
+def test_a_wait_outlasts_a_slow_crash_loop(watch):
+    cluster = Cluster("slow-crash-loop")
+    assert watch(cluster, HEALTHY).wait(0).state is State.DEGRADED
+    assert watch(cluster, HEALTHY, cluster.keep_running, cluster.keep_running).wait(0).state is State.HEALTHY
+
+
+def test_a_container_that_crashes_ten_seconds_after_it_is_ready_does_not_pass(watch, new):
+    def crash():
+        new.keep_running(10)
+        new.restart(restarts=1, last_run=10)
+
+    assert watch(new, HEALTHY, crash).wait(0).state.fails_at_timeout
+
+
+def test_a_new_container_is_watched_until_it_is_a_minute_old(watch, log, new):
+    start = new.seconds
+    new.keep_running(20)
+    assert watch(new, HEALTHY, *[lambda: new.keep_running(5)] * 20).wait(0).state is State.HEALTHY
+    assert new.seconds == start + 60
+    assert log == ["Argo CD has finished. Watching the new Pods for 40 seconds"]
+
+
+def test_a_container_that_starts_during_the_watch_does_not_extend_it(watch, new):
+    def restart_worker():
+        new.keep_running()
+        new.restart(restarts=1, last_run=60, code=0)
+
+    assert watch(new, HEALTHY, restart_worker, pytest.fail).wait(0).state is State.HEALTHY
+
+
+def test_old_containers_need_no_watch_and_no_further_query(watch, log, new):
+    new.keep_running()
+    assert watch(new, HEALTHY, pytest.fail).wait(0).state is State.HEALTHY
+    assert (new.queries, log) == (["pods"], [])
+
+
+def test_a_verification_does_not_watch_new_containers(watch, new):
+    assert watch(new, HEALTHY, pytest.fail).check(0).state is State.HEALTHY
+
+
+@pytest.mark.parametrize(
+    ("is_cancelled", "results", "warnings"),
+    [(False, {"healthy": "pass"}, []), (True, {}, ["the run was cancelled"])],
+    ids=["timeout", "cancellation"],
+)
+def test_a_watch_that_ends_early_passes_unless_it_is_cancelled(
+    watch, monkeypatch, new, is_cancelled, results, warnings
+):
+    def end():
+        new.context.cancellation.cancelled = is_cancelled
+
+    shown = []
+    monkeypatch.setattr(rollout, "read_tree", lambda *_: (None, None))
+    monkeypatch.setattr(rollout, "open_watch", lambda *_: nullcontext(watch(new, HEALTHY, end)))
+    monkeypatch.setattr(rollout, "_warn", lambda _unit, _context, obstacle: shown.append(obstacle.problem))
+    assert (rollout.await_rollout(None, new.context, None, None), shown) == (results, warnings)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda cluster: cluster.pod["metadata"].update(ownerReferences=[{"uid": "another"}]),
+        lambda cluster: cluster.pod["metadata"].update(deletionTimestamp=LONG_AGO),
+        lambda cluster: cluster.workload["metadata"]["annotations"].update({IGNORE_HEALTH: "true"}),
+    ],
+    ids=["other-owner", "deleted", "excluded-from-health"],
+)
+def test_a_pod_that_cannot_fail_the_rollout_is_not_watched(new, change):
+    change(new)
+    assert new.seconds_until_stable() == 0
+
+
+@pytest.mark.parametrize("query", ["workloads", "replicasets.apps"])
+def test_a_new_pod_is_watched_if_a_failed_query_hides_its_owner(new, query):
+    new.errors[query] = QueryFailed("i/o timeout")
+    assert new.seconds_until_stable() == 60
+
+
+def test_a_new_sidecar_is_watched(new):
+    new.keep_running()
+    new.pod["status"]["initContainerStatuses"] = [{"name": "proxy", "ready": True, "state": new.running(age=15)}]
+    assert new.seconds_until_stable() == 45
+
+
+def test_a_node_whose_clock_is_ahead_does_not_extend_the_watch(new):
+    new.container["state"] = new.running(age=-3600)
+    assert new.seconds_until_stable() == 60
 
 
 def test_a_restart_is_noticed_without_the_previous_run():
@@ -249,7 +393,7 @@ def test_a_workload_that_is_kept_or_excluded_from_health_cannot_fail_a_rollout()
     cluster.resource = replace(cluster.resource, requires_pruning=True)
     assert (cluster.healthy().state, cluster.progressing().state) == (State.HEALTHY, State.PROGRESSING)
     cluster = Cluster("crash-loop-stopped")
-    cluster.workload["metadata"]["annotations"]["argocd.argoproj.io/ignore-healthcheck"] = "true"
+    cluster.workload["metadata"]["annotations"][IGNORE_HEALTH] = "true"
     assert cluster.healthy().state is State.HEALTHY
 
 

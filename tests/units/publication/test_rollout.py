@@ -71,6 +71,7 @@ class ArgoCD:
         monkeypatch.setattr(rollout_watch, "polls", self.polls)
         monkeypatch.setattr(rollout_watch.RolloutWatch, "_look", self.look)
         inspector = Mock(explain=lambda found, *_: found, explain_early=lambda found: found, failed_query=lambda: None)
+        inspector.time_until_stable.return_value = timedelta()
         watch = rollout_watch.RolloutWatch(self, inspector, None, None, None, None)
         monkeypatch.setattr(rollout, "open_watch", lambda *_: nullcontext(watch))
         monkeypatch.setattr(rollout, "read_tree", lambda *_: (None, None))
