@@ -75,6 +75,25 @@ def test_an_authored_namespace_is_the_only_one(tmp_path: Path) -> None:
     assert "a: b" in texts["platform/web/namespace/web.yaml"]
 
 
+@pytest.mark.parametrize(
+    ("own", "confirmed", "retained"),
+    [
+        ("", "Prune=confirm,Delete=confirm", "Prune=false,Delete=false"),
+        ("Delete=true,Replace=true", "Prune=confirm,Delete=true,Replace=true", "Prune=false,Delete=true,Replace=true"),
+    ],
+)
+def test_an_authored_namespace_follows_the_policy_except_for_its_own_options(
+    tmp_path: Path, own: str, confirmed: str, retained: str
+) -> None:
+    metadata = f"{{name: web, annotations: {{argocd.argoproj.io/sync-options: '{own}'}}}}"
+    here = site(
+        tmp_path, applications__platform__web=f"{RELEASE}---\napiVersion: v1\nkind: Namespace\nmetadata: {metadata}\n"
+    )
+    assert f"sync-options: {confirmed}\n" in here.texts()["platform/web/namespace/web.yaml"]
+    here.write({"group.yaml": str(PROJECT["group.yaml"]).replace("{}", "{namespace: {policy: Retain}}")})
+    assert f"sync-options: {retained}\n" in here.texts()["platform/web/namespace/web.yaml"]
+
+
 def test_an_application_with_the_override_that_its_group_allows(tmp_path: Path) -> None:
     override = "spec: {argocd: {applicationOverride: {metadata: {labels: {team: x}}}}}\n---"
     allowed = "{releaseCustomization: {allowedPaths: ['metadata.labels.*']}}"

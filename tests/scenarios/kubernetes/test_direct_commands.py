@@ -17,7 +17,9 @@ def world(tmp_path: Path) -> TreeWorld:
     return world
 
 
-def test_render_prints_the_files_of_the_tree(world: TreeWorld) -> None:
+@pytest.mark.parametrize("own", ["", "---\napiVersion: v1\nkind: Namespace\nmetadata: {name: web}\n"])
+def test_render_prints_the_files_of_the_tree(world: TreeWorld, own: str) -> None:
+    world.write(WEB, (world.root / WEB).read_text() + own)
     world.nyl("render-tree", "--output-dir", world.out)
     files = [world.out / "prod" / path for path in ("platform/web/namespace/web.yaml", SETTINGS)]
     printed = world.nyl("render", "--target", "prod", WEB).stdout
