@@ -44,6 +44,7 @@ def command(
     """Compare the working tree's manifests with the published ones.
 
     Prints a unified diff of each file that publishing would add, change or remove, including files edited outside nyl.
+    The data of Secrets is hidden.
     """
     if source_ref is not None and against != "source":
         raise click.UsageError("--source-ref requires --against source.")
@@ -54,7 +55,7 @@ def command(
     from nyl.report.report_files import TargetForm
     from nyl.report.trees import difference_text, statistics_text
 
-    redacts = any(target.form in (TargetForm.MARKDOWN, TargetForm.SUMMARY) for target in targets)
-    request = DiffTreeRequest(tree.target, tree.options, Against(against), source_ref, detailed_exitcode, redacts)
+    has_markdown = any(target.form in (TargetForm.MARKDOWN, TargetForm.SUMMARY) for target in targets)
+    request = DiffTreeRequest(tree.target, tree.options, Against(against), source_ref, detailed_exitcode, has_markdown)
     view = View(Form(output), targets, as_text=statistics_text if stats else difference_text)
     return run_leased(lambda workspace: diff_tree(workspace, request), view, DIFF)

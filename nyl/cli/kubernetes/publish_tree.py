@@ -7,7 +7,7 @@ import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import author_option, output_option, report_option
-from nyl.cli.shared.tree_options import force_option, no_cache_option, refresh_option, target_option
+from nyl.cli.shared.tree_options import no_cache_option, refresh_option, target_option
 
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 @target_option
 @refresh_option
 @no_cache_option
-@force_option
+@click.option("--force", is_flag=True, help="Overwrite files that were edited outside nyl, or publish an older commit.")
 @author_option
 @output_option
 @report_option

@@ -8,7 +8,7 @@ import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import SectionedCommand, output_option, report_option, single_option
-from nyl.cli.shared.tree_options import TreeChoice, force_option, tree_options
+from nyl.cli.shared.tree_options import TreeChoice, tree_options
 
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     help="Directory to write the manifests to.",
 )
 @click.option("--check", "check_only", is_flag=True, help="Exit 2 if files would change, without writing them.")
-@force_option
+@click.option("--force", is_flag=True, help="Overwrite and list files that were edited outside nyl.")
 @output_option
 @report_option
 def command(

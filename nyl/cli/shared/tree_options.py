@@ -81,7 +81,9 @@ target_option = single_option(
 offline_option = click.option("--offline", is_flag=True, help="Use cached sources without contacting remotes.")
 refresh_option = click.option("--refresh", is_flag=True, help="Download cached sources again.")
 no_cache_option = click.option("--no-cache", is_flag=True, help="Render without using cached results.")
-force_option = click.option("--force", is_flag=True, help="Overwrite and list files that were edited outside nyl.")
+context_option = single_option(
+    "--context", metavar="CONTEXT", help="The kubeconfig context.  [default: the Cluster's spec.live.context]"
+)
 
 _TREE = (target_option, offline_option, refresh_option, no_cache_option)
 
@@ -110,6 +112,7 @@ def release_request(
     defaults_only: bool,
     kinds: Sequence[str],
     offline: bool,
+    context: str | None = None,
 ) -> "ReleaseRequest":
     """Build the request. Raises a usage error for conflicting options."""
     if group is not None and target is None:
@@ -120,7 +123,7 @@ def release_request(
     from nyl.kubernetes.declared.session import RenderOptions
 
     options = RenderOptions(offline=offline)
-    return ReleaseRequest(file, target, options, inputs, inputs_file, group, defaults_only, kinds)
+    return ReleaseRequest(file, target, options, inputs, inputs_file, group, defaults_only, kinds, context)
 
 
 def text_view(output: str, targets: "Sequence[Target]") -> "View":

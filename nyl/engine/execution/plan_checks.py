@@ -55,6 +55,8 @@ def apply_with_submitted_plan(
         failure_or_stop = _failure_or_stop(permission, planned, context, policies)
         if failure_or_stop is None:
             permitted_plans.append(planned)
+            guarded_volumes = permission.volumes.stopped(planned.resources or ())
+            context.has_approved_volumes = permission.lists_removals and bool(guarded_volumes)
             _log_differing_values(planned, permission, context)
             return None
         if isinstance(failure_or_stop, Failed):

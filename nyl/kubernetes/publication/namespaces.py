@@ -5,7 +5,7 @@ A *tree* is the directory of manifests and Applications that nyl publishes for a
 
 | The Namespace `shop` | Result |
 | --- | --- |
-| Moves to `api`, but `web` may still prune it | Nothing here, because `removals.py` warns about such moves |
+| Moves to `api`, but `web` may still prune it | Nothing here, because `moves.py` reports such moves |
 | Is deleted automatically | An error from `namespace_errors` |
 | Is deleted after a manual sync or a confirmation | A warning from `namespace_warnings` |
 """
@@ -32,7 +32,7 @@ class UsedNamespace(Struct, frozen=True):
 
     error: NylError
     is_reported_as_move: bool
-    """Whether it moves to another Application, and only this tree uses it. The warning about moves then suffices."""
+    """Whether it moves to another Application, and only this tree uses it. The report of the move then suffices."""
     is_automatic: bool
     """Whether Argo CD deletes it without a manual sync or a confirmation."""
 

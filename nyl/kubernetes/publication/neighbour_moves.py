@@ -2,7 +2,7 @@
 
 Suppose that a commit moves the Deployment `shop/web` from `prod` to `staging`. The two publish their manifests, or
 *trees*, at different times, so Argo CD may delete the Deployment from `prod` after `staging` has taken it over. When
-`prod` publishes, `departure_warnings` reports that risk. When `staging` publishes, `will_republish_object` predicts
+`prod` publishes, `departure_diagnostics` reports that risk. When `staging` publishes, `will_republish_object` predicts
 whether `prod` will keep the Deployment, which would be a conflict instead of a move.
 
 `neighbour.files` is the neighbour's published tree, and `neighbour.declared` is rendered from the current source. If a
@@ -15,12 +15,12 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.kubernetes.declared.cluster_routes import with_assumption
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_on_removal
+from nyl.kubernetes.publication.moves import move_diagnostics
 from nyl.kubernetes.publication.neighbours import Neighbour
-from nyl.kubernetes.publication.removals import move_warnings
 
 
-def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neighbour]) -> Iterator[Diagnostic]:
-    """Warn about objects that move from this target to a neighbour."""
+def departure_diagnostics(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neighbour]) -> Iterator[Diagnostic]:
+    """Report objects that move from this target to a neighbour."""
     leaving = {key: entry.application for key, entry in old.objects.items() if key not in new.objects}
     staying_namespaces = {key for key in new.objects if key.is_namespace}
     for neighbour in (each for each in neighbours if each.shares_cluster):
@@ -29,8 +29,8 @@ def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neig
             # Targets may share a Namespace, so finding it in the neighbour is no sign of a move.
             if not key.is_namespace and (owner := owner_in_neighbour(neighbour, key, application)):
                 new_owners[key] = neighbour.describe(owner)
-        warnings = warn_about_moves(old, new_owners, new.applications, staying_namespaces)
-        yield from with_assumption(warnings, neighbour.cluster_assumption)  # adds a note if the clusters may differ
+        moves = neighbour_move_diagnostics(old, new_owners, new.applications, staying_namespaces)
+        yield from with_assumption(moves, neighbour.cluster_assumption)  # adds a note if the clusters may differ
 
 
 def will_republish_application(neighbour: Neighbour, application: TreeApplication) -> bool:
@@ -83,13 +83,13 @@ def _unrendered_application_name(neighbour: Neighbour, similar: TreeApplication)
     return None
 
 
-def warn_about_moves(
+def neighbour_move_diagnostics(
     files: TreeFiles,
     new_owners: Mapping[ObjectKey, str],
     remaining_applications: Mapping[str, TreeApplication],
     staying_namespaces: Collection[ObjectKey],
 ) -> Iterator[Diagnostic]:
-    """Warn about objects that move from the tree `files` to their `new_owners`, if Argo CD may delete them on the way.
+    """Report objects that move from the tree `files` to their `new_owners`, if Argo CD may delete them on the way.
 
     After the move, the tree still has the `remaining_applications`, keyed by file, and the `staying_namespaces`.
     """
@@ -104,4 +104,4 @@ def warn_about_moves(
         if new_owner is not None:
             moved.setdefault(entry.application, {})[entry.path] = new_owner
     for application, owner_by_path in moved.items():
-        yield from move_warnings(files, application, remaining_applications.get(application.file), owner_by_path)
+        yield from move_diagnostics(files, application, remaining_applications.get(application.file), owner_by_path)

@@ -2,7 +2,7 @@
 
 The tree has an index of the files that nyl owns, an Argo CD Application for each Release, and a "catalog" Application
 that syncs those "children". A publication is one commit: `published_update` compares the tree with the branch,
-`update_warnings` predicts problems, and `publish` pushes.
+`update_diagnostics` predicts problems, and `publish` pushes.
 
 A teardown removes, or "withdraws", the tree with two calls of `withdraw`. The first removes the child Applications
 (`withdrawal_of_applications`), so that Argo CD deletes them. The second removes the rest (`withdrawal_of_tree`).
@@ -30,7 +30,7 @@ from nyl.kubernetes.publication.applications import TreeFiles, published_applica
 from nyl.kubernetes.publication.branch import BranchPlace, PublishedFolder
 from nyl.kubernetes.publication.branch_push import CommitAuthor, publication_message, push_tree_changes, with_trailers
 from nyl.kubernetes.publication.namespaces import OtherUsers, no_other_users
-from nyl.kubernetes.publication.removals import overlap_warning, removal_warnings, restoration_warnings
+from nyl.kubernetes.publication.removals import overlap_warning, removal_diagnostics, restoration_warnings
 from nyl.kubernetes.publication.tree_update import TreeUpdate, foreign_tree, tree_update
 from nyl.kubernetes.rendering.reuse import ToolChange, tool_changes
 
@@ -75,7 +75,7 @@ def published_update(tree: RenderedTree, published: PublishedFolder, owner: Inde
     return tree_update(tree, index, present, place, owner, published.read_many)
 
 
-def update_warnings(
+def update_diagnostics(
     tree: RenderedTree,
     published: PublishedFolder,
     update: TreeUpdate,
@@ -84,29 +84,29 @@ def update_warnings(
 ) -> list[Diagnostic]:
     """Warn about what Argo CD will do with an update, and about a changed version of a tool such as Helm.
 
-    `other_users` lists the Applications of other targets that use a namespace.
+    A move that would lose a volume is an error. `other_users` lists other targets' Applications in a namespace.
     """
     changes = update.changes
     new = TreeFiles.rendered(tree)
     if changes.is_empty:
         return []
     has_central_argocd = bool(declarations.argocd_instances)
-    warnings: list[Diagnostic] = []
+    found: list[Diagnostic] = []
     for abandoned in _abandoned_trees(tree, published, declarations):
         if warning := overlap_warning(abandoned, new, has_central_argocd=has_central_argocd):
-            warnings.append(warning)
+            found.append(warning)
     # A write can remove objects too: the catalog defines each Application, and a placeholder marks an empty Release.
     may_remove_objects = bool(changes.removed) or any(
         path.startswith(CATALOG_FOLDER) or path.endswith(PLACEHOLDER) for path in changes.written
     )
     if may_remove_objects:
-        warnings += removal_warnings(TreeFiles.published(published), new, other_users)
+        found += removal_diagnostics(TreeFiles.published(published), new, other_users)
     if published.index:
         # `unconfirmed` lists removed Applications whose deletion needed a confirmation, until they are added again.
         if restored := set(published.index.unconfirmed) - set(update.index.unconfirmed):
-            warnings += restoration_warnings(new, restored)
-        warnings += map(_tool_warning, tool_changes(published.index, update.index, changes.changed))
-    return warnings
+            found += restoration_warnings(new, restored)
+        found += map(_tool_warning, tool_changes(published.index, update.index, changes.changed))
+    return found
 
 
 def _tool_warning(change: ToolChange) -> Diagnostic:

@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, Manifest, kind_of
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_with
+from nyl.kubernetes.publication.moves import deletes_claims
 from nyl.units.outcomes import Volume
 
 _NAMESPACE = ("", "Namespace")
@@ -145,9 +146,9 @@ def _volume(removal: _Removal, *, is_protected: bool) -> Volume | None:
     kind = kind_of(removal.manifest.value)
     if kind in _KUBECTL_NAMES:
         return Volume(_KUBECTL_NAMES[kind], identity.name, identity.namespace, is_protected)
-    if kind == ("apps", "StatefulSet") and _deletes_claims(removal.manifest):
+    if kind == ("apps", "StatefulSet") and deletes_claims(removal.manifest):
         return Volume("statefulset", identity.name, identity.namespace, is_protected)
-    # The remaining kinds are volumes only if they are unprotected. A generated Namespace is protected by default,
+    # The remaining kinds are volumes only if they are unprotected. A Namespace is protected by default,
     # and counting it would stop the rollback of every new service.
     if is_protected:
         return None
@@ -157,11 +158,3 @@ def _volume(removal: _Removal, *, is_protected: bool) -> Volume | None:
         return None
     resource = f"{identity.kind.lower()}.{identity.group}".removesuffix(".")
     return Volume(resource, identity.name, removal.namespace, is_unknown_kind=True)
-
-
-def _deletes_claims(stateful_set: Manifest) -> bool:
-    match stateful_set.value.get("spec"):
-        case {"volumeClaimTemplates": [_, *_], "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}}:
-            return True
-        case _:
-            return False

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from nyl.kubernetes.publication.applications import TreeFiles
-from nyl.kubernetes.publication.removals import removal_warnings
+from nyl.kubernetes.publication.removals import removal_diagnostics
 from tests.support.kubernetes.project import CLUSTER, GROUP, REPOSITORY, TARGET
 from tests.support.kubernetes.session import Site
 
@@ -121,4 +121,4 @@ def test_a_removal_that_argo_cd_will_not_finish_says_how_to_continue(tmp_path, b
 def _warnings(tmp_path, before, after):
     site = Site(tmp_path, PROJECT | before)
     old = TreeFiles.rendered(site.compile())
-    return list(removal_warnings(old, TreeFiles.rendered(site.write(after).compile())))
+    return list(removal_diagnostics(old, TreeFiles.rendered(site.write(after).compile())))

@@ -31,7 +31,8 @@ WITHOUT_UNIT_TOOLS = {
     *("hooks install", "hooks uninstall", "hooks status", "github check", "comment upsert"),
     *("schema", "help", "version"),
 }
-"""A new command either gets a step in the test, or belongs here. `nyl action` has `action/test_canary.py`."""
+"""A new command either gets a step in the test, or belongs here. `nyl action` has `action/test_canary.py`, and
+`nyl diff` and `nyl diff-tree` have `kubernetes/test_secret_data.py`."""
 
 MARK = b"cnry"
 """The start of every secret. The project's files are searched too, so they have it in two parts."""

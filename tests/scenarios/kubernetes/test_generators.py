@@ -82,10 +82,12 @@ def test_diff_tree_prints_renames_that_git_applies(world: TreeWorld) -> None:
     patch.write_text(world.nyl("diff-tree", "--report", f"json:{report}").stdout)
 
     assert "option0" not in patch.read_text()
+    assert "(sensitive value, changed)" in patch.read_text()
     differences = json.loads(report.read_text())["details"]["differences"]
     assert ["previousPath" in each for each in differences] == [True, True, True, False]
     clone = world.clone("patched", "--branch=deploy")
-    world.git("apply", "--index", "--directory=prod", patch, cwd=clone)
+    world.git("apply", "--index", "--directory=prod", "--exclude=*/secret/*", patch, cwd=clone)  # Its data is hidden.
     world.reconcile("-e", "prod")
-    published = world.git("rev-parse", "deploy:prod/platform", cwd=world.origin)
-    assert world.git("write-tree", "--prefix=prod/platform/", cwd=clone) == published
+    world.git("fetch", "-q", cwd=clone)
+    differing = world.git("diff", "--cached", "--name-only", "origin/deploy", "--", "prod/platform", cwd=clone)
+    assert {path.split("/")[3] for path in differing.splitlines()} == {"secret"}

@@ -255,6 +255,22 @@ def test_every_command_warns_about_a_renamed_release(tmp_path: Path) -> None:
             assert "Namespace web, ConfigMap web/settings" in warning["message"]
 
 
+def test_no_command_publishes_a_rename_that_deletes_a_volume(tmp_path: Path) -> None:
+    world = PublicationWorld(tmp_path)
+    release = f"{RELEASE}---\napiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: data}}\n"
+    world.bind("").write(WEB, release).commit()
+    world.nyl("publish-tree")
+    published = world.head()
+
+    world.write(WEB, release.replace("name: web,", "name: site,")).initialise()
+    source = world.report("diff-tree", "--against", "source", "--source-ref", "HEAD~1")
+    for report in (source, world.report("diff-tree"), world.plan(), world.report("publish-tree", "--force", exits=1)):
+        [fix] = (item["fix"] for item in report.diagnostics if item["code"] == "NYL-OBJECT-MOVED")
+        assert "`applicationDeletionPolicy: Orphan`" in fix
+    assert "`applicationDeletionPolicy: Orphan`" in world.reconcile(exits=3).stdout
+    assert world.head() == published
+
+
 def test_an_attestation_that_cannot_pass_is_invalid_but_does_not_stop_a_publication(tmp_path: Path) -> None:
     world = PublicationWorld(tmp_path)
     world.publication(attestations=[{"name": "healthy", "from": "external"}]).initialise().nyl("validate")

@@ -47,6 +47,29 @@ def test_a_rollback_and_its_reconcile_wait_for_the_digest(world):
 
 
 @pytest.mark.long
+def test_only_a_rollbacks_approval_publishes_a_rename_that_moves_a_volume(world):
+    release(world.bind(""))
+    renamed = (world.project / WEB).read_text().replace("name: web,", "name: site,")
+    group = (world.project / "group.yaml").read_text()
+    world.write("group.yaml", group.replace("{}", "{applicationDeletionPolicy: Orphan}")).commit()
+    world.reconcile()
+    world.write(WEB, renamed).write("group.yaml", group).commit()
+    world.reconcile()
+
+    world.write(WEB, renamed.replace("name: site,", "name: shop,")).commit()
+    digest = re.search(r"--approve (kubernetes=sha256:\w+)", world.nyl("plan", "-e", "dev", exits=(0, 2)).stdout)[1]
+    assert "NYL-OBJECT-MOVED" in world.reconcile("--approve", digest, exits=3).stdout
+
+    world.git("revert", "--no-edit", "HEAD")
+    world.commit()
+    world.reconcile()
+    stopped = world.report("rollback", "--yes", "-e", "dev", "--revision", "HEAD~4", exits=2)
+    assert "kubectl -n web annotate pvc uploads " in warning(stopped, "NYL-APPROVAL-MISSING")["fix"]
+    approve(world, stopped)
+    assert world.published(CLAIM_FILE)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("options", ["--unit image --unit kubernetes", "--local --approve image --approve kubernetes"])
 def test_a_partial_or_offline_rollback_waits(world, options):
     release(world)

@@ -84,15 +84,15 @@ def test_renaming_a_context_permits_the_teardown_of_a_separate_cluster(shared, w
 
 
 @pytest.mark.parametrize(("first", "second"), [("prod", "staging"), ("staging", "prod")])
-@pytest.mark.parametrize("policy", ["Foreground", "Orphan"])
-def test_a_move_warns_in_either_order_unless_it_is_prepared(shared, first, second, policy):
+@pytest.mark.parametrize(("policy", "exits"), [("Foreground", 1), ("Orphan", 0)])
+def test_a_volume_moves_in_either_order_only_if_the_move_is_prepared(shared, first, second, policy, exits):
     settings = {"applicationDeletionPolicy": policy, "namespace": {"policy": "Automatic"}}
     shared.group("shop", "staging", **settings).publish("staging")
     shared.group("shop", "prod", **settings)
-    warnings = [found["message"] for found in shared.publish(first).diagnostics if found["code"] == MOVED]
-    assert len(warnings) == (policy == "Foreground")
-    assert all("of DeploymentTarget prod" in each and "shop/data" in each and "Namespace" in each for each in warnings)
-    shared.publish(second)
+    errors = [found["message"] for found in shared.publish(first, exits).diagnostics if found["code"] == MOVED]
+    assert len(errors) == exits
+    assert all("of DeploymentTarget prod" in each and "shop/data" in each and "Namespace" in each for each in errors)
+    shared.publish(second, exits)
 
 
 def test_a_release_that_needs_a_units_output_is_compared_by_its_name(shared):
@@ -100,7 +100,7 @@ def test_a_release_that_needs_a_units_output_is_compared_by_its_name(shared):
     shared.group("shop", "prod").release("shop", "db", claim(), **IMAGE).target(
         "prod", "shared", releaseInputs=FROM_UNIT
     )
-    assert MOVED in shared.publish("staging").codes
+    assert MOVED in shared.publish("staging", exits=1).codes
 
 
 @pytest.mark.long

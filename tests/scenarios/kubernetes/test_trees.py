@@ -182,19 +182,6 @@ def test_a_comparison_shows_hand_edits_as_drift(world: TreeWorld) -> None:
     assert "-edited: true" in found.json["details"]["differences"][0]["diff"]
 
 
-@pytest.mark.parametrize("against", ["published", "source"])
-def test_comments_and_summaries_of_a_comparison_hide_nested_secrets(world: TreeWorld, against: str) -> None:
-    secret = "{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {password: hunter2}}"
-    wrapper = f"apiVersion: example.com/v1\nkind: Object\nmetadata: {{name: db}}\nspec: {{manifest: {secret}}}\n"
-    world.write(WEB, f"{(world.root / WEB).read_text()}---\n{wrapper}")
-    reports = [f"--report={form}:{world.tmp / form}" for form in ("markdown", "summary")]
-    assert "hunter2" in world.nyl("diff-tree", "--against", against, *reports).stdout
-    for form in ("markdown", "summary"):
-        text = (world.tmp / form).read_text()
-        assert "hunter2" not in text
-        assert "(sensitive value)" in text
-
-
 def test_a_comparison_with_another_source_needs_no_publication(world: TreeWorld) -> None:
     world.data("two")
     shown = world.report("diff-tree", "--against", "source").json["details"]

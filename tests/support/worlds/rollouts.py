@@ -107,6 +107,20 @@ def claim(name: str = "data") -> dict[str, Any]:
     return resource("PersistentVolumeClaim", name, spec, "v1")
 
 
+def stateful_set(when_deleted: str) -> dict[str, Any]:
+    """Build a StatefulSet with a claim template. `when_deleted` is `Retain` or `Delete`, and applies to the claims."""
+    spec = deployment(name="db")["spec"] | {
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim()["spec"]}],
+        "persistentVolumeClaimRetentionPolicy": {"whenDeleted": when_deleted},
+    }
+    return resource("StatefulSet", "db", spec, "apps/v1")
+
+
+def with_sync_options(manifest: dict[str, Any], options: str) -> dict[str, Any]:
+    annotations = {"argocd.argoproj.io/sync-options": options}
+    return manifest | {"metadata": manifest["metadata"] | {"annotations": annotations}}
+
+
 def hook(phase: str, image: str = "job:1", name: str = "hook", key: str = "argocd.argoproj.io/hook") -> dict[str, Any]:
     pod = {"restartPolicy": "Never", "containers": [{"name": name, "image": image}]}
     job = resource("Job", name, {"template": {"spec": pod}}, "batch/v1")
