@@ -5,8 +5,8 @@ at commit B, which changed its `teardown`. Both may have created resources, and 
 `db` therefore has two *candidates* for a teardown: its *recorded* document, from A, and the *failed attempt* B.
 
 The branch is unreviewed, so a candidate may name another environment's resources. Unless it has claims, nyl guesses
-from the text of its steps, with `rules.previews`. It runs `dropdb pr-7`, but skips `dropdb shop` if `dev` has the same
-teardown. If it skips every candidate, the unit is *shared*, and is released instead.
+from the text of its steps, with `rules.previews`. It runs `dropdb pr-7`, but skips `dropdb shop` if `dev` runs that
+too. If it skips every candidate, the unit is *shared*, and is released instead.
 
 A script that looks shared may still choose its database with a variable, such as NYL_ENVIRONMENT. If the removal must
 leave nothing behind, such a unit is *doubtful*: nyl neither tears it down nor releases it, and reports an error.
@@ -36,7 +36,7 @@ from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.previews import DeployedScript, Teardown, TeardownCandidate
 from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, UnitIdentity
-from nyl.units.commands.named_files import NamedFiles
+from nyl.units.commands.named_files import NamedFiles, without_verify
 from nyl.units.driver import ReceiptFacts, TeardownOrder
 from nyl.units.outcomes import Failed, Removed, TeardownOutcome
 
@@ -192,12 +192,14 @@ class PreviewTeardowns(Struct, dict=True):
         if self.complete_removal is None:
             return None
         # Scripts that look shared may still select the preview's resources with a variable, such as NYL_ENVIRONMENT.
-        if not previews.may_be_own(self._teardown_with_files(recorded, recorded.unit, follows_imports=True)):
+        owner = self._declared_owner(self._teardown_with_files(recorded, recorded.unit))
+        with_imports = self._teardown_with_files(recorded, recorded.unit, follows_imports=True)
+        if owner is None or not previews.may_be_own(with_imports, owner):
             return None
         unit = recorded.unit
         message = (
-            f"Unit {unit.name} of {unit.environment} was not torn down, because {reason}. It has no `claims`, and its "
-            "scripts mention a variable that may give the preview its own resources."
+            f"Unit {unit.name} of {unit.environment} was not torn down, because {reason}. It has no `claims`, and a "
+            "variable or an argument of its scripts may give the preview its own resources."
         )
         fix = Sentence(
             "if the preview has its own resources, list them in `spec.claims` using `{{ environment.metadata.name }}`, "
@@ -225,17 +227,20 @@ class PreviewTeardowns(Struct, dict=True):
         if "claims" in candidate.spec:
             return None
         teardown = self._teardown_with_files(candidate, recorded.unit)
-        # Closing a pull request must not delete a resource of a declared environment. `_declared_commands` fetches the
-        # states of those environments, so `may_have_declared_owner` first checks whether that is necessary.
-        if previews.may_have_declared_owner(teardown):
-            owner = previews.declared_owner_of(teardown, self._declared_commands)
-            if owner is not None:
-                return f"{owner} has the same teardown"
+        # Closing a pull request must not delete a resource of a declared environment.
+        if owner := self._declared_owner(teardown):
+            return f"it could delete the resources of {owner.address}"
         # An attempt often fails because it names a resource that already exists. If it has changed the teardown, the
         # new teardown therefore runs only if it contains or reads the preview's name.
         if previews.may_be_foreign(teardown, recorded):
             return "it does not mention the preview's name"
         return None
+
+    def _declared_owner(self, teardown: Teardown) -> DeployedScript | None:
+        # `_declared_commands` fetches the states of the declared environments, so first check that this is necessary.
+        if not previews.may_have_declared_owner(teardown):
+            return None
+        return previews.declared_owner_of(teardown, self._declared_commands)
 
     def _teardown_with_files(
         self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False
@@ -259,11 +264,9 @@ class PreviewTeardowns(Struct, dict=True):
         `follows_imports` adds the files that those import. It is off when deciding to run a teardown, because a
         variable in an imported file may merely tag a shared resource.
         """
-        # `NamedFiles` would count the files of `verify` together with those of `teardown`.
-        spec = {field: value for field, value in candidate.resolved_spec.items() if field != "verify"}
         tree, project = self.executor.recorded.project_directory(candidate)
         input_files = [rooted(project, file.path) for file in candidate.inputs.files if not file.unused]
-        return NamedFiles(spec, tree, project, input_files, follows_imports)
+        return NamedFiles(without_verify(candidate.resolved_spec), tree, project, input_files, follows_imports)
 
     def _load(self, candidate: DesiredUnit, recorded: DesiredUnit) -> RecordedUnit:
         """Load a candidate's driver and files, with the unit's current identity and deletion. Raises NylError."""

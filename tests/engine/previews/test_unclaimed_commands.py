@@ -11,7 +11,7 @@ from tests.support.worlds.previews import NAME, PREVIEWED, template
         "claims": (True, {"teardown": "make down", "claims": [NAME]}, set()),
         "no teardown": (True, {}, set()),
         "not selected": (True, {"teardown": "make down", "labels": {}}, set()),
-        "not required": (False, {"teardown": "make down", "values": {"name": NAME}}, set()),
+        "not required": (False, {"teardown": f"dropdb {NAME}"}, set()),
     },
 )
 def test_required_claims_reject_only_a_selected_teardown_without_them(world, required, spec, codes):

@@ -21,10 +21,13 @@ NAMED = {"env": {"values": {"NS": "pr-7"}}, "values": {"name": "pr-7"}}
 RECEIPT = ("dropdb $(jq .id $NYL_RECEIPT)",)
 DROP_BY_NAME = {"teardown": "dropdb $NYL_ENVIRONMENT"}
 BY_NAME = DROP_BY_NAME | {"command": "createdb $NYL_ENVIRONMENT"}
+DROP_PR_7 = {"teardown": "dropdb pr-7"}
 OUTPUT = {"outputs": {"id": 1}}
 
 
 def deployed(environment, name="db", outputs=None, **spec):
+    if outputs:
+        spec["outputs"] = {name: {"type": "string"} for name in outputs}
     document = with_identity(with_spec(desired(name), **SPEC | spec), environment=environment)
     return DeployedScript(document, observed(name, receipt(outputs=outputs or {})))
 
@@ -37,8 +40,15 @@ def teardown(command_lines=(), teardown_lines=(), **unit):
     "own, declared, is_shared",
     {
         "equal": (teardown(), {}, True),
-        "another teardown": (teardown(teardown="dropdb other"), {}, False),
-        "another directory": (teardown(workingDir="preview"), {}, False),
+        "another teardown": (teardown(teardown="dropdb -f shop"), {}, True),
+        "another size": (teardown(env={"values": {"SIZE": "small"}}), {"env": {"values": {"SIZE": "large"}}}, True),
+        "another size and a former name": (teardown(name="store", movedFrom="db", values={"size": 1}), {}, True),
+        "the preview's name": (teardown(teardown="dropdb shop-pr-7"), {}, False),
+        "the preview's name in both": (teardown(values={"size": 1}, **DROP_PR_7), DROP_PR_7, True),
+        "the preview's name in a message": (teardown(teardown="echo pr-7; dropdb shop"), {}, True),
+        "the preview's directory": (teardown(workingDir="previews/pr-7"), {}, False),
+        "another unit with another teardown": (teardown(name="copy", teardown="dropdb other"), {}, False),
+        "another unit in another directory": (teardown(name="copy", workingDir="preview"), {}, False),
         "both files read the environment": (teardown(ENVIRONMENT, ENVIRONMENT), {}, False),
         "only the command reads it": (teardown(ENVIRONMENT), {}, True),
         "only the teardown reads it": (teardown((), ENVIRONMENT), {}, True),
@@ -59,10 +69,15 @@ def teardown(command_lines=(), teardown_lines=(), **unit):
         "other outputs that are not read": (teardown(outputs={"id": 1}), {"outputs": {"id": 2}}, True),
         "other outputs that are read": (teardown((), RECEIPT, outputs={"id": 1}), {"outputs": {"id": 2}}, False),
         "equal outputs that are read": (teardown((), RECEIPT, outputs={"id": 1}), {"outputs": {"id": 1}}, True),
+        "equal outputs that are read, and another size": (
+            teardown((), RECEIPT, values={"size": 1}, **OUTPUT),
+            OUTPUT,
+            True,
+        ),
         "no outputs to read": (teardown((), RECEIPT), {"outputs": {"id": 1}}, True),
     },
 )
-def test_a_declared_command_owns_the_resources_of_an_equal_teardown(own, declared, is_shared):
+def test_a_declared_command_owns_the_resources_of_a_teardown_that_is_not_separate(own, declared, is_shared):
     assert (declared_owner_of(own, [deployed("dev", **declared)]) is not None) == is_shared
 
 
@@ -106,6 +121,8 @@ def test_declared_environments_are_read_only_for_a_teardown_that_may_be_theirs(o
     "skipped, expected",
     {
         "no variable": (teardown(), False),
+        "a size that is not read": (teardown(env={"values": {"SIZE": "small"}}), False),
+        "the name in a tool's variable": (teardown(env={"values": {"HELM_NAMESPACE": "pr-7"}}), True),
         "the environment in the command": (teardown(command="createdb $NYL_ENVIRONMENT"), True),
         "the environment in a pipe": (teardown(teardown={"command": "echo DROP $NYL_ENVIRONMENT | psql"}), True),
         "the environment in the command's files": (teardown(ENVIRONMENT), True),
@@ -117,7 +134,12 @@ def test_declared_environments_are_read_only_for_a_teardown_that_may_be_theirs(o
     },
 )
 def test_a_variable_may_give_a_preview_its_own_resources(skipped, expected):
-    assert may_be_own(skipped) is expected
+    owner = deployed("dev", teardown=skipped.unit.document.spec.get("teardown"))
+    assert may_be_own(skipped, owner) is expected
+
+
+def test_another_argument_may_give_a_preview_its_own_resources():
+    assert may_be_own(teardown(teardown="dropdb shop-7"), deployed("dev"))
 
 
 @table(

@@ -154,7 +154,7 @@ def world(world: World, server: StateServer) -> World:
     steps = {step: ["./tell.sh", step] for step in ("plan", "verify", "teardown")}
     steps["fingerprint"] = 'echo "fingerprint: $PGPASSWORD $ACCOUNT." >&2; test ! -e "$HOME/broken"'
     job = {"files": [*files, "scripts/**"], "env": env, "outputs": outputs, "idempotent": True, **steps}
-    world.unit("job", script=script, labels=PREVIEWED, **job)
+    world.unit("job", script=script, labels=PREVIEWED, claims=[f"job/{NAME}"], **job)
 
     db = {"files": files, "env": {"secrets": {"TF_VAR_admin": "admin"}}}
     address = server.backend(f"{NAME}-db")["address"]

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.worlds.declarations import command, from_unit
-from tests.support.worlds.previews import NAME, PREVIEWED, down, fresh_clone, preview_refs, template, up
+from tests.support.worlds.previews import NAME, PREVIEWED, down, fresh_clone, preview_refs, template, up, up_unchecked
 
 WEB, QUEUE = f"{NAME}.web", f"{NAME}.queue"
 ZONE = {"script": """touch zone; echo '{"id": "z1"}' > "$NYL_OUTPUTS\"""", "outputs": {"id": {"type": "string"}}}
@@ -105,9 +105,10 @@ def test_a_preview_releases_a_command_that_dev_has_recorded_too(project):
     refused = push(project, "true", f"echo {WEB}", values={"zone": from_unit("zone", "id")}, exits=1)
     assert "add `environment: dev` to the reference" in refused.diagnostics[0]["fix"]
 
-    selected = push(project, name="zone", teardown="rm zone", labels={"dev": "true"} | PREVIEWED, **ZONE)
-    assert "NYL-PREVIEW-SHARED" in selected.codes
-    up(project, "pr-8")
+    selected = push(project, name="zone", teardown="rm zone", labels={"dev": "true"} | PREVIEWED, exits=1, **ZONE)
+    assert "NYL-PREVIEW-INVALID" in selected.codes
+    up_unchecked(project)
+    up_unchecked(project, "pr-8")
     assert down(project, "pr-8", cwd=fresh_clone(project)).verdicts("pr-8") == {"web": "removed", "zone": "released"}
     project.remove("units").remove("environments").commit(branch="feature")
     assert up(project).verdicts("pr-7") == {"web": "removed", "zone": "released"}
@@ -117,7 +118,7 @@ def test_a_preview_releases_a_command_that_dev_has_recorded_too(project):
 @pytest.mark.parametrize(("create", "exits"), [("mkdir -p db", 0), ("mkdir db", 3)])
 def test_a_preview_without_outputs_does_not_run_the_teardown_of_dev(project, create, exits):
     unit(project, create, "rmdir db", name="db", labels={"dev": "true"} | PREVIEWED).initialise().reconcile()
-    up(project, exits=exits)
+    up_unchecked(project, exits=exits)
     assert down(project).verdicts("pr-7") == {"db": "released"}
     assert resources(project) == ["db"]
 

@@ -4,10 +4,11 @@ import re
 import shlex
 
 import pytest
+import yaml
 
 from tests.support.tools import tool
 from tests.support.worlds.declarations import resource
-from tests.support.worlds.previews import NAME, PREVIEWED, down, preview_refs, prune, template, up
+from tests.support.worlds.previews import NAME, PREVIEWED, down, preview_refs, prune, template, up, up_unchecked
 
 pytestmark = pytest.mark.long
 
@@ -19,6 +20,9 @@ NODE = {"command": ["node", "up.js"], "teardown": ["node", "down.js"], "files": 
 FILES = {
     "app.py": "import os\nprint(os.environ['NYL_ENVIRONMENT'])",
     "config.js": "exports.file = process.env.HOME + '/cloud/' + process.env.NYL_ENVIRONMENT",
+    "names/__init__.py": "import os\nfile = os.path.expanduser('~/cloud/' + os.environ['NYL_ENVIRONMENT'])",
+    "create.py": "import names\nopen(names.file, 'w')",
+    "drop.py": "import os, names\nos.remove(names.file)",
     "up.js": 'require("fs").writeFileSync(require("./config").file, "")',
     "down.js": 'require("fs").unlinkSync(require("./config").file)',
     "up.sh": """touch ~/cloud/$NYL_ENVIRONMENT; echo '{"port": 5432}' > $NYL_OUTPUTS""",
@@ -30,6 +34,8 @@ OWN = {
     "a CI variable": {"command": "touch ~/cloud/$DB", "teardown": "rm ~/cloud/$DB", "env": {"passthrough": ["DB"]}},
     "a constant output": {"command": "sh up.sh", "teardown": "sh down.sh", "outputs": {"port": {"type": "integer"}}},
     "an import": NODE,
+    "a Python package": {"command": "python3 create.py", "teardown": "python3 drop.py"},
+    "a tool's variable": {"command": "sh ~/helm touch", "teardown": "sh ~/helm rm", "env": {"values": {"NS": NAME}}},
 }
 
 
@@ -37,6 +43,7 @@ OWN = {
 def project(world):
     (world.tmp / "home/cloud").mkdir()
     (world.tmp / "home/cdk").write_text("$1 ~/cloud/$(python3 app.py)")
+    (world.tmp / "home/helm").write_text("$1 ~/cloud/$NS")
     for path, text in FILES.items():
         world.write(path, text)
     return template(world.environment(values={"size": "large"}), values={"size": "small"})
@@ -48,10 +55,10 @@ def declare(world, spec, name="db", labels=PREVIEWED, **more):
     return world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", "Command", name, spec | more, labels))
 
 
-def deploy(world):
+def deploy(world, start=up_unchecked):
     world.initialise().reconcile(environ={"DB": "dev"})
     world.environ["DB"] = "pr-7"
-    up(world)
+    start(world)
 
 
 def resources(world):
@@ -64,23 +71,88 @@ def fixes(run):
     return [shlex.split(line) for line in re.findall(r"`nyl (.*?)`", fix)]
 
 
+SIZED = {"env": {"values": {"SIZE": "{{ values.size }}"}}}
+
+
 @pytest.mark.parametrize(
     "change",
     [
-        {"env": {"values": {"SIZE": "{{ values.size }}"}}},
+        SIZED,
         {"env": {"values": {"STAGE": NAME}}},
         {"values": {"version": 2}},
-        {"teardown": "rm -f ~/cloud/bucket"},
+        {"teardown": f"echo removing {NAME}; rm ~/cloud/bucket"},
     ],
 )
-def test_a_bucket_with_a_fixed_name_is_rejected_if_claims_are_required_and_otherwise_gets_a_warning(project, change):
+def test_a_bucket_with_a_fixed_name_is_listed_by_validate_and_starts_no_preview(project, change):
     declare(project, BUCKET | change).commit()
-    (warning,) = up(project).diagnostics
-    assert "deletes the resources of dev" in warning["message"]
-    assert "requireClaims: true" in warning["fix"]
-    template(project, requireClaims=True, values={"size": "small"}).commit()
-    assert up(project, "pr-8", exits=1).codes == project.report("validate", exits=1).codes == {"NYL-PREVIEW-INVALID"}
-    assert preview_refs(project) == ["refs/nyl-previews/pr-7"]
+    assert project.report("validate").codes == {"NYL-PREVIEW-SHARED"}
+    assert up(project, exits=1).codes == {"NYL-PREVIEW-INVALID"}
+    assert (resources(project), preview_refs(project)) == ([], [])
+
+
+def test_a_preview_that_is_named_like_the_bucket_does_not_start(project):
+    declare(project, BUCKET).commit()
+    assert up(project, "bucket", exits=1).codes == {"NYL-PREVIEW-INVALID"}
+
+
+def test_a_branch_cannot_hide_the_environment_that_has_the_bucket(project):
+    declare(project, BUCKET).commit()
+    project.environment(unitSelector={"matchLabels": {"dev": "true"}}).commit(branch="feature")
+    assert "also runs in dev" in up(project, exits=1).diagnostics[0]["message"]
+
+
+def test_removing_an_earlier_preview_leaves_a_bucket_that_had_another_size(project):
+    deploy(declare(project, BUCKET | SIZED))
+    assert down(project).verdicts("pr-7") == {"db": "released"}
+    assert (resources(project), preview_refs(project)) == (["bucket"], [])
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [{"labels": {}}, {"command": "touch ~/cloud/$NYL_ENVIRONMENT", "teardown": "rm ~/cloud/$NYL_ENVIRONMENT"}],
+    ids=["left out", "renamed"],
+)
+def test_a_preview_starts_once_the_bucket_is_left_out_or_renamed(project, edit):
+    declare(project, BUCKET).unit("test", labels=PREVIEWED).initialise().reconcile()
+    up(project, exits=1)
+    declare(project, BUCKET, **edit).commit(branch="feature")
+    assert up(project).codes == set()
+    down(project)
+    assert resources(project) == ["bucket"]
+
+
+@pytest.mark.parametrize("form", ["a Python package", "a tool's variable"])
+def test_the_printed_claim_starts_a_preview_whose_name_nyl_cannot_see(project, form):
+    declare(project, OWN[form]).initialise().reconcile()
+    (error,) = up(project, exits=1).diagnostics
+    assert "nyl cannot tell" in error["message"]
+    declare(project, OWN[form] | yaml.safe_load(error["fix"].split("`")[1])).commit()
+    assert project.reconcile().verdicts() == {"db": "current"}
+    up(project)
+    assert resources(project) == ["dev", "pr-7"]
+    down(project)
+    assert resources(project) == ["dev"]
+
+
+SEPARATE = {
+    "a template": {"command": f"touch ~/cloud/{NAME}", "teardown": f'echo "rm ~/cloud/{NAME};" | sh'},
+    "Python scripts": {"command": "python3 file.py up", "teardown": "python3 file.py down", "files": ["*.py"]},
+    "the receipt": {
+        "command": """touch ~/cloud/$DB; printf '{"id": "%s"}' $DB > $NYL_OUTPUTS""",
+        "teardown": """cd ~/cloud; rm $(grep -oE '"(dev|pr-7)"' $NYL_RECEIPT | tr -d '"' | head -1)""",
+        "outputs": {"id": {"type": "string"}},
+    },
+}
+
+
+@pytest.mark.parametrize("form", SEPARATE)
+def test_a_command_with_separate_resources_needs_no_claims(project, form):
+    script = "import os, sys\nfile = os.path.expanduser('~/cloud/' + os.environ['NYL_ENVIRONMENT'])\n"
+    project.write("file.py", script + "open(file, 'w') if sys.argv[1] == 'up' else os.remove(file)")
+    deploy(declare(project, SEPARATE[form], env=SIZED["env"] | {"passthrough": ["DB"]}), up)
+    assert resources(project) == ["dev", "pr-7"]
+    down(project)
+    assert resources(project) == ["dev"]
 
 
 def test_required_claims_accept_only_separate_resources_and_commands_without_a_teardown(project):
@@ -88,7 +160,7 @@ def test_required_claims_accept_only_separate_resources_and_commands_without_a_t
     assert up(project, exits=1).codes == {"NYL-RESOURCE-CLAIMED"}
     declare(project, BUCKET, "bucket", labels={})
     declare(project, {"command": "true"}, "test")
-    deploy(declare(project, PIPED, claims=CLAIMS))
+    deploy(declare(project, PIPED, claims=CLAIMS), up)
     down(project)
     assert resources(project) == ["bucket", "dev"]
 
@@ -153,7 +225,7 @@ def test_a_push_that_breaks_the_makefile_does_not_block_the_removal(project, bro
     tool("make", "install make")
     makefile = "down:\n\trm ~/cloud/$(NYL_ENVIRONMENT)\nup:\n\ttouch ~/cloud/$(NYL_ENVIRONMENT)\n"
     spec = {"command": "make up", "teardown": "make down", "files": ["Makefile"]}
-    deploy(declare(project.write("Makefile", makefile), spec, **claims))
+    deploy(declare(project.write("Makefile", makefile), spec, **claims), up)
     project.write("Makefile", f"{makefile}{broken}\n").commit(branch="feature")
     up(project, exits=3)
     assert down(project).codes == {"NYL-TEARDOWN-INCOMPLETE"}

@@ -5,6 +5,7 @@ from typing import Any
 
 import yaml
 
+from tests.compatibility.snapshot import released_code
 from tests.support.process.processes import Invocation
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
@@ -35,6 +36,13 @@ def services(world: World, name: str = "web") -> list[str]:
 def up(world: World, name: str = "pr-7", *arguments: str, **options: Any) -> Invocation:
     """Run `nyl preview up`."""
     return world.report("preview", "up", name, *arguments, **options)
+
+
+def up_unchecked(world: World, name: str = "pr-7", **options: Any) -> Invocation:
+    """Run `nyl preview up` with 0.13.0, which also starts a Command that may share its resources with `dev`."""
+    released = world.tmp / "released"
+    released.mkdir(exist_ok=True)
+    return up(world, name, environ=released_code("0.13.0", released), **options)
 
 
 def down(world: World, name: str = "pr-7", *arguments: str, **options: Any) -> Invocation:

@@ -1,0 +1,125 @@
+"""Decide whether a Command without claims has separate resources in a preview.
+
+Suppose that `staging` and the preview `pr-7` both run the Command `db`. Its teardown shows what the preview would
+overwrite and delete:
+
+| `teardown` | Separate? |
+| --- | --- |
+| `dropdb shop-pr-7`, or `dropdb $DB` with that value in `env` | yes, by the preview's name |
+| `dropdb shop-$NYL_ENVIRONMENT`, if `command` uses the name too | yes, by the preview's name |
+| `dropdb $(jq .id $NYL_RECEIPT)`, or an argument from `fromUnit` | yes, by an output |
+| `dropdb shop`, even if `env` has another size in the preview | no |
+| `echo removing pr-7; dropdb shop` | no, because a message selects nothing |
+
+`nyl preview up` refuses a Command that is not separate, and a removal skips its teardown.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from nyl.engine.rules.twins import both_steps_read, strings, teardown_text
+from nyl.state.model.documents import Data
+
+_PIPED_SEMICOLON = re.compile(r""";(?=["']\s*\|[^|])""")
+"""The `;` in `echo "DROP DATABASE pr_7;" | psql`, which `teardown_text` would take for the end of a message."""
+
+_EFFECT_IN_MESSAGE = re.compile(r">(?!&)|\$\(|`")
+"""A redirection to a file or a command substitution, as in `echo > shop.conf` or `echo $(dropdb shop)`."""
+
+
+class Steps(Struct, frozen=True):
+    """A Command's spec, whose references may be unresolved, and the relevant lines of its files."""
+
+    spec: Data
+    command_lines: tuple[str, ...] = ()
+    """The lines that may read a variable, from the files that `command` uses, such as `./up.sh`."""
+    teardown_lines: tuple[str, ...] = ()
+    """The same for `teardown`."""
+
+    def teardown_reads(self, variable: str) -> bool:
+        """Return whether the teardown uses a variable, in its spec or its files, for more than a log message."""
+        text = teardown_text(self._spec_with_files)
+        return re.search(rf"\b{re.escape(variable)}\b", text) is not None
+
+    def both_read(self, variable: str) -> bool:
+        """Return whether both `command` and `teardown` use a variable, in the spec or in their files."""
+        return both_steps_read(self._spec_with_files, variable)
+
+    @property
+    def teardown_arguments(self) -> list[Any]:
+        """The values from which the teardown can select a resource: its step, its directory and what it reads."""
+        spec = self.spec
+        variables = (spec.get("env") or {}).get("values") or {}
+        # NYL_INPUTS points to the file in which the step receives the unit's `values`.
+        content_by_variable = {**variables, "NYL_INPUTS": spec.get("values")}
+        read = [content for variable, content in content_by_variable.items() if self.teardown_reads(variable)]
+        return [spec.get("teardown"), spec.get("workingDir"), *read]
+
+    @property
+    def _spec_with_files(self) -> Data:
+        """The spec with the lines of each step's files added to that step. It is only searched, never run."""
+        command = [self.spec.get("command"), *self.command_lines]
+        teardown = [self.spec.get("teardown"), *self.teardown_lines]
+        return {**self.spec, "command": command, "teardown": teardown}
+
+
+def is_separate(steps: Steps, preview: str) -> bool:
+    """Return whether a teardown deletes only the preview's own resources, or none."""
+    if deletes_nothing(steps) or selects_by_variable(steps, preview):
+        return True
+    return selects_by_name(steps, preview) or selects_by_output(steps, preview) or selects_by_receipt(steps)
+
+
+def deletes_nothing(steps: Steps) -> bool:
+    """Return whether a teardown is only `true`, or only prints a message."""
+    teardown = steps.spec.get("teardown")
+    if any(_EFFECT_IN_MESSAGE.search(text) for text in strings(teardown)):
+        return False
+    return set(_without_messages(teardown).split()) <= {"true"}
+
+
+def selects_by_variable(steps: Steps, preview: str) -> bool:
+    """Return whether a teardown reads NYL_ENVIRONMENT, and `command` uses that variable or the preview's name."""
+    if steps.both_read("NYL_ENVIRONMENT"):
+        return True
+    command_inputs = [steps.spec.get(field) for field in ("command", "values", "env")]
+    return steps.teardown_reads("NYL_ENVIRONMENT") and has_name(_without_messages(command_inputs), preview)
+
+
+def selects_by_name(steps: Steps, preview: str) -> bool:
+    """Return whether the preview's name is in the teardown, or in a value that it reads."""
+    return has_name(_without_messages(steps.teardown_arguments), preview)
+
+
+def selects_by_output(steps: Steps, preview: str) -> bool:
+    """Return whether a teardown reads an output of another unit of the preview. `steps` must be unresolved."""
+    return _refers_to(steps.teardown_arguments, preview)
+
+
+def selects_by_receipt(steps: Steps) -> bool:
+    """Return whether a teardown reads the outputs of its own `command`."""
+    return bool(steps.spec.get("outputs")) and steps.teardown_reads("NYL_RECEIPT")
+
+
+def has_name(text: str, preview: str) -> bool:
+    """Return whether a text contains a preview's whole name: `shop-pr-7` has `pr-7`, but `shop-pr-70` does not."""
+    # Databases and storage accounts forbid hyphens, so `pr-7` also appears as `pr_7` or `pr7`.
+    name = r"[\W_]?".join(map(re.escape, preview.split("-")))
+    return re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", text, re.IGNORECASE) is not None
+
+
+def _without_messages(value: Any) -> str:
+    return teardown_text({"teardown": [_PIPED_SEMICOLON.sub("", text) for text in strings(value)]})
+
+
+def _refers_to(value: Any, environment: str) -> bool:
+    if isinstance(value, list | tuple):
+        return any(_refers_to(item, environment) for item in value)
+    if not isinstance(value, Mapping):
+        return False
+    if isinstance(value.get("fromUnit"), Mapping):
+        return bool(value["fromUnit"].get("environment", environment) == environment)
+    return _refers_to(list(value.values()), environment)
