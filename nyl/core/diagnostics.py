@@ -113,11 +113,13 @@ class NylError(TracedError):
     ) -> None:
         super().__init__(message, code.value)
         self.diagnostic = Diagnostic(code, message, fix, Severity.ERROR, environment, unit, location)
+        self.warnings: tuple[Diagnostic, ...] = ()
+        """Advice that a caller has added, to be reported after the error."""
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:
         """One diagnostic per problem."""
-        return (self.diagnostic,)
+        return (self.diagnostic, *self.warnings)
 
     def at(self, location: Location | None, field: str = "") -> "NylError":
         """Return a copy whose message is prefixed with a location and field."""

@@ -46,6 +46,23 @@ def last_change(remote: RefStore, tip: str, path: str) -> str | None:
     return None
 
 
+def replaced_since(remote: RefStore, tip: str, path: str, seconds: int) -> Iterator[str]:
+    """Yield the commits whose version of a file a branch has replaced since a Unix time, newest first.
+
+    Each is the first parent of a commit that changed the file. A shallow clone is deepened only on demand.
+    """
+    repository = remote.repository
+    for _ in deepening(remote, tip):
+        options = ("--first-parent", f"--max-age={seconds}", tip, "--", f":(top,literal){path}")
+        changes = repository.checked("rev-list", *options).decode().split()
+        # At a shallow boundary, every file appears to be new.
+        uncertain = boundary_behind(repository, [tip]).keys() & changes
+        parents = stored_parents(repository, changes)
+        yield from (parents[commit][0] for commit in changes if parents[commit] and commit not in uncertain)
+        if not uncertain:
+            return
+
+
 def first_parents(remote: RefStore, commit: str, count: int) -> list[str]:
     """Return up to `count` first-parent ancestors of a commit, newest first. A shallow clone is deepened as needed."""
     repository = remote.repository

@@ -260,8 +260,9 @@ def test_a_removed_environment_is_news_only_in_its_own_pull_request(tmp_path, is
 
 @pytest.mark.tools
 @pytest.mark.parametrize("is_merged", [False, True])
-def test_a_rotation_is_news_only_in_its_own_pull_request(tmp_path, is_merged):
-    world = World(tmp_path).environment().write("nyl.toml", '[secrets]\nprovider = "sops"\nfile = "secrets.yaml"\n')
+def test_a_manual_rotation_is_news_only_in_its_own_pull_request(tmp_path, is_merged):
+    settings = '[secrets]\nprovider = "sops"\nfile = "secrets.yaml"\nredeploy = false\n'
+    world = World(tmp_path).environment().write("nyl.toml", settings)
     encrypt(world, "secrets.yaml", "token: old-token\n")
     world.unit("app", env={"secrets": {"TOKEN": "token"}}, idempotent=True).initialise().reconcile()
     set_secret(world, "secrets.yaml", "token", "new-token")

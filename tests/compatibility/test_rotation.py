@@ -25,11 +25,13 @@ def world(tmp_path: Path, release: str) -> World:
 
 def rotated_units(report: Invocation) -> list[str]:
     warnings = (each["message"] for each in report.diagnostics if each["code"] == "NYL-SECRET-ROTATED")
-    return [message.rpartition(": ")[2] for message in warnings]
+    return [message.partition(": ")[2].partition(". ")[0] for message in warnings]
 
 
 @pytest.mark.every_release
 def test_an_upgrade_runs_no_unit_and_reports_the_one_with_the_old_secret(world: World) -> None:
+    assert rotated_units(world.reconcile()) == ["seed, web"]  # `seed` keeps `web` from being redeployed.
+    world.write("nyl.toml", (world.project / "nyl.toml").read_text() + "redeploy = false\n").commit()
     assert rotated_units(world.reconcile()) == ["web"]
     assert world.ran() == []
 

@@ -51,6 +51,12 @@ def kept_version(
     return None
 
 
+def deployed_version(environment: Environment, override: SourceOverride) -> KeptVersion:
+    """Return the version from which a repair runs, if the caller knows that the environment's source would undo it."""
+    hotfix = KeptVersion(override.source_commit, is_paused=False, is_complete=override.partial is False)
+    return kept_version(environment, override) or hotfix
+
+
 def kept_hotfix(environment: Environment, override: SourceOverride | None) -> str | None:
     """Return the commit that repairs keep in an environment that is not paused."""
     kept = kept_version(environment, override)
@@ -62,11 +68,14 @@ def keeping_version(
 ) -> Diagnostic:
     """Make the commands in a fix use the kept version, if there is one."""
     kept = kept_version(environment, override, recorded.get(repair.unit or ""))
-    if kept is None:
-        return repair
+    return repair if kept is None else with_kept_version(repair, environment.name, kept)
+
+
+def with_kept_version(repair: Diagnostic, environment: str, kept: KeptVersion) -> Diagnostic:
+    """Make the commands in a fix use a kept version."""
     commit = kept.commit[:12]
     options = RunOptions(commit, has_units=not kept.is_complete, no_destroy=kept.is_paused)
-    [changed] = with_run_options([repair], environment.name, options)
+    [changed] = with_run_options([repair], environment, options)
     # A pause has its own alert.
     if kept.is_paused or changed.fix == repair.fix:
         return changed

@@ -114,8 +114,8 @@ def test_a_rotation_is_the_work_of_the_pull_request_that_makes_it_run(
     tmp_path: Path, rotated_on_base: bool, redeploys_on_base: bool, origin: str
 ) -> None:
     settings = '[secrets]\nprovider = "sops"\nfile = "secrets.yaml"\n'
-    redeploying = f"{settings}redeploy = true\n"
-    world = World(tmp_path).environment().write("nyl.toml", redeploying if redeploys_on_base else settings)
+    manual = f"{settings}redeploy = false\n"
+    world = World(tmp_path).environment().write("nyl.toml", settings if redeploys_on_base else manual)
     encrypt(world, "secrets.yaml", "token: old-token\n")
     world.unit("db", env={"secrets": {"TOKEN": "token"}}, idempotent=True).unit("app", dependsOn=["db"])
     base = world.initialise().commit()
@@ -123,7 +123,7 @@ def test_a_rotation_is_the_work_of_the_pull_request_that_makes_it_run(
     set_secret(world, "secrets.yaml", "token", "new-token")
     if rotated_on_base:
         base = world.commit()
-    assert origins(world.write("nyl.toml", redeploying), base) == {"db": origin, "app": origin}
+    assert origins(world.write("nyl.toml", settings), base) == {"db": origin, "app": origin}
 
 
 def warnings_on_base(world: World, base: str) -> dict[str, bool]:

@@ -17,7 +17,7 @@ def github(world):
         yield Hosting(host)
 
 
-def deploy(world, github, settings):
+def deploy(world, github, settings=""):
     """Deploy `app` to `dev`, and promote it to `prod`."""
     path = {"from": {"environment": "dev"}, "to": {"environment": "prod"}}
     world.write("paths.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", path))
@@ -35,7 +35,7 @@ def deploy(world, github, settings):
 @pytest.mark.long
 @pytest.mark.parametrize("settings", ["", "[github]\nseparate_plans = true\n"], ids=["one job", "separate jobs"])
 def test_only_the_pull_request_that_rotates_a_promoted_secret_gets_the_warning(world, github, settings):
-    deploy(world, github, settings)
+    deploy(world, github, f"redeploy = false\n{settings}")
     set_secret(world, "secrets/prod.yaml", "token", "new-token")
     assert github.propose(), github.log
     (comment,) = github.api.comments
@@ -48,7 +48,7 @@ def test_only_the_pull_request_that_rotates_a_promoted_secret_gets_the_warning(w
 
 @pytest.mark.long
 def test_a_rotation_is_the_work_of_its_pull_request_and_its_merge_deploys_it(world, github):
-    deploy(world, github, "redeploy = true\n")
+    deploy(world, github)
     for name in ("dev", "prod"):
         set_secret(world, f"secrets/{name}.yaml", "token", "new-token")
     assert github.propose(), github.log

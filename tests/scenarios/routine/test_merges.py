@@ -5,7 +5,7 @@ import pytest
 from tests.scenarios.routine.cases import select
 from tests.scenarios.routine.merges import play
 
-LONG = ("redeploy-with-plantimestamp", "upload-with-absolute-path", "edit-same-generator")
+LONG = ("redeploy-with-plantimestamp", "upload-with-absolute-path", "edit-same-generator", "rotate-secret")
 SAMPLE = ("remove-server", *(pytest.param(name, marks=pytest.mark.long) for name in LONG))
 
 

@@ -32,7 +32,6 @@ UNANNOUNCED = "the pull request did not announce the stop"
         Verdict(Change("docs"), SMALL, SMALL),
         Verdict(Change("rename", gains={"disk.data": "small"}), SMALL, {"disk.data": SMALL["disk.main"]}),
         Verdict(KNOWN_STOP, SMALL, SMALL, plan=WILL_WAIT, failure=WAITS),
-        Verdict(KNOWN_STOP, SMALL, SMALL, plan="NYL-SECRET-ROTATED"),
         Verdict(Change("late", known_stop="its plan is outdated", is_unforeseeable=True), SMALL, SMALL, failure=WAITS),
         Verdict(RESIZE, SMALL, REPLACED, report=REPLACEMENT, inherited=DELETE.destroys),
     ],

@@ -42,8 +42,6 @@ class Verdict:
     @property
     def is_announced(self) -> bool:
         """Whether the plan warned of the stop. No plan announces an error."""
-        if not self.failure:
-            return "NYL-SECRET-ROTATED" in self.plan
         waiting = set(_WAITING.findall(self.failure))
         return bool(waiting) and waiting <= set(_WILL_WAIT.findall(self.plan))
 

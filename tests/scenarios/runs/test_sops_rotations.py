@@ -1,60 +1,36 @@
 """`db` sets a password and `web` logs in with it, with the real sops and age."""
 
-import shlex
+from functools import partial
 
 import pytest
 
 from tests.support.worlds.declarations import resource
-from tests.support.worlds.sops import encrypt, set_secret
-from tests.support.worlds.world import World
+from tests.support.worlds.passwords import (
+    FILE,
+    ROTATED,
+    USES_PASSWORD,
+    db,
+    deploy_by_hand,
+    live,
+    manual,
+    paste_fix,
+    project,
+    rotate,
+    web,
+)
+from tests.support.worlds.previews import PREVIEWED, template, up
+from tests.support.worlds.sops import set_secret
 
-FILE = "secrets.yaml"
-ROTATED = "NYL-SECRET-ROTATED"
 NO_KEY = {"SOPS_AGE_KEY_FILE": ""}
-USES_PASSWORD = {"env": {"secrets": {"PASSWORD": "password"}}, "idempotent": True}
-STORED = '"${HOME%/*}/password"'
 
 
 @pytest.fixture
 def world(tmp_path):
-    world = World(tmp_path).environment()
-    encrypt(world, FILE, "password: old-password\n")
-    return web(db(configure(world, redeploy=False)))
-
-
-def configure(world, *, redeploy):
-    return world.write(
-        "nyl.toml", f'[secrets]\nprovider = "sops"\nfile = "{FILE}"\nredeploy = {str(redeploy).lower()}\n'
-    )
-
-
-def db(world, **spec):
-    return world.unit("db", script=f'echo "$PASSWORD" > {STORED}', **USES_PASSWORD | spec)
-
-
-def web(world, version=1):
-    script = f'test ! -e "${{HOME%/*}}/outage" && grep -qx "$PASSWORD" {STORED} # {version}'
-    return world.unit("web", script=script, dependsOn=["db"], **USES_PASSWORD)
-
-
-def rotate(world):
-    set_secret(world, FILE, "password", "new-password")
-    world.forget().commit()
-
-
-def paste_fix(world, result):
-    """Run the commands of a report's first diagnostic, which must be about the rotation."""
-    first = result.diagnostics[0]
-    assert first["code"] == ROTATED
-    for text in first["fix"].split("`"):
-        if text.startswith("nyl "):
-            world.nyl(*shlex.split(text)[1:])
+    return project(tmp_path)
 
 
 def test_rotation_is_planned_and_deployed_as_one_change(world):
     world.initialise().reconcile()
-    configure(world.forget(), redeploy=True).commit()
-    assert (world.reconcile().codes, world.ran()) == (set(), [])
     rotate(world)
     assert world.report("status", exits=2, environ=NO_KEY).verdicts()["db"] == "ready"
     assert world.nyl("plan", "-e", "dev", exits=2, environ=NO_KEY).stdout.count("secret password changed") == 2
@@ -64,7 +40,7 @@ def test_rotation_is_planned_and_deployed_as_one_change(world):
 
 
 def test_rotation_waits_for_an_approval_and_continues_after_a_failure(world):
-    db(configure(world, redeploy=True), approval="manual").initialise().reconcile("--approve", "db")
+    db(world, approval="manual").initialise().reconcile("--approve", "db")
     rotate(world)
     assert (world.reconcile(exits=2).verdicts()["db"], world.ran()) == ("awaiting-approval", [])
     (world.tmp / "outage").touch()
@@ -76,36 +52,158 @@ def test_rotation_waits_for_an_approval_and_continues_after_a_failure(world):
 
 
 def test_rotation_is_not_idle_among_several_environments(world):
-    configure(world, redeploy=True).environment("prod").initialise("dev", "prod").reconcile("-e", "dev", "-e", "prod")
+    world.environment("prod").initialise("dev", "prod").reconcile("-e", "dev", "-e", "prod")
     rotate(world)
     world.reconcile("-e", "dev", "-e", "prod")
     assert sorted(world.ran()) == ["db", "db", "web", "web"]
 
 
+def test_a_release_deploys_the_whole_rotation(world):
+    world.initialise().reconcile()
+    rotate(web(world, 2))
+    assert (world.reconcile().codes, world.ran(), live(world)) == (set(), ["db", "web"], ("new-password", 2))
+
+
+def release_web(world):
+    web(world, 2)
+
+
+def release_db(world):
+    db(world, values={"size": 2})
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "release", "waiting"),
+    [
+        (manual, release_web, "web"),
+        pytest.param(manual, release_db, "db", marks=pytest.mark.long),
+        pytest.param(partial(db, idempotent=False), release_web, "web", marks=pytest.mark.long),
+        pytest.param(partial(web, idempotent=False), release_db, "db", marks=pytest.mark.long),
+    ],
+)
+def test_a_release_waits_until_the_printed_commands_deploy_the_rotation(world, obstacle, release, waiting):
+    obstacle(world).initialise().reconcile()
+    release(world)
+    rotate(world)
+    stopped = world.reconcile(exits=2)
+    assert (stopped.environment("dev")["units"][waiting]["cause"], world.ran()) == ("rotation", [])
+    paste_fix(world, stopped)
+    assert (world.report("status").codes, world.ran(), live(world)[0]) == (set(), ["db", "web"], "new-password")
+
+
 @pytest.mark.long
-def test_failed_release_is_repaired_by_deploying_the_rotation(world):
+def test_a_release_waits_for_a_held_dependent_until_it_is_resumed(world):
+    world.initialise().reconcile()
+    world.nyl("hold", "-e", "dev", "--unit", "web", "--reason", "Incident")
+    release_db(world)
+    rotate(world)
+    assert ("resume web first" in world.reconcile(exits=2).stdout, world.ran()) == (True, [])
+    world.nyl("resume", "-e", "dev", "--unit", "web")
+    assert (world.reconcile().codes, world.ran()) == (set(), ["db", "web"])
+
+
+@pytest.mark.long
+def test_a_release_of_a_one_off_script_takes_its_dependents_along(world):
+    db(world, idempotent=False).unit("worker", dependsOn=["web"], **USES_PASSWORD).initialise().reconcile()
+    rotate(web(db(world, idempotent=False, values={"size": 2}), 2))
+    world.reconcile()
+    assert live(world) == ("new-password", 2)
+    assert (world.reconcile().codes, world.ran()) == (set(), ["db", "web", "worker"])
+
+
+def test_only_reapply_restores_a_password_that_was_replaced_by_hand(world):
+    world.initialise().reconcile()
+    deploy_by_hand(world)
+    assert world.reconcile().codes == {ROTATED}
+    release_db(world)
+    world.commit()
+    stopped = world.reconcile(exits=2)
+    assert (world.ran(), live(world)) == ([], ("by-hand", 1))
+    paste_fix(world, stopped)
+    assert (world.report("status").codes, live(world)) == (set(), ("old-password", 1))
+
+
+@pytest.mark.long
+def test_merging_a_password_after_it_was_deployed_by_hand_ends_the_wait(world):
+    world.initialise().reconcile()
+    deploy_by_hand(world)
+    web(world, 2).commit()
+    world.reconcile(exits=2)
+    set_secret(world, FILE, "password", "by-hand")
+    world.commit()
+    assert (world.reconcile().codes, live(world)) == (set(), ("by-hand", 2))
+
+
+@pytest.mark.long
+def test_a_reverted_rotation_is_deployed(world):
     world.initialise().reconcile()
     rotate(world)
-    assert world.report("status", exits=0, environ=NO_KEY).codes == {ROTATED}
+    world.reconcile()
+    world.git("revert", "--no-commit", "HEAD")
+    world.commit()
+    assert (world.reconcile().codes, live(world)) == (set(), ("old-password", 1))
+
+
+@pytest.mark.long
+def test_a_preview_follows_the_secrets_of_its_branch(world):
+    web(db(template(world), labels=PREVIEWED), labels=PREVIEWED).initialise()
+    set_secret(world, FILE, "password", "trial")
+    world.commit(branch="feature")
+    up(world)
+    world.git("revert", "--no-edit", "HEAD")
+    assert (up(world).codes, live(world)) == (set(), ("old-password", 1))
+
+
+def roll_back(world):
     web(world, 2).commit()
-    paste_fix(world, world.reconcile(exits=3))
-    assert (world.report("status").codes, world.ran()) == (set(), ["web", "db", "web"])
+    world.reconcile()
+    world.nyl("rollback", "-e", "dev", "--yes")
+    return "NYL-ENVIRONMENT-PAUSED", 1
+
+
+def roll_back_web(world):
+    web(world, 2).unit("other", arguments=["2"]).commit()
+    world.reconcile()
+    world.reconcile("--source", "HEAD^", "--unit", "web")
+    return "NYL-ENVIRONMENT-PAUSED", 1
+
+
+def deploy_hotfix(world):
+    world.git("switch", "-qc", "hotfix")
+    web(world, 3).commit(branch="hotfix")
+    world.git("switch", "-q", "main")
+    world.reconcile("--source", "hotfix")
+    return "NYL-HOTFIX-UNMERGED", 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("incident", [roll_back, roll_back_web, deploy_hotfix])
+@pytest.mark.parametrize(
+    ("command", "is_manual"), [("reconcile", False), ("reconcile", True), ("plan", False), ("status", False)]
+)
+def test_the_printed_rotation_keeps_a_rollback_or_a_hotfix(world, incident, command, is_manual):
+    (manual(world) if is_manual else world).unit("other").initialise().reconcile()
+    stop, version = incident(world)
+    rotate(world)
+    paste_fix(world, world.report(command, "-e", "dev", exits=2))
+    assert (world.ran(), live(world)) == (["db", "web"], ("new-password", version))
+    assert world.reconcile(exits=2).codes == {stop}
 
 
 def test_status_page_shows_a_pending_rotation(world):
-    world.initialise().reconcile()
+    manual(world).initialise().reconcile()
     rotate(world)
     world.nyl("status", "--report", f"html:{world.tmp}/status.html", environ=NO_KEY)
     assert ROTATED in (world.tmp / "status.html").read_text()
 
 
 @pytest.mark.long
-def test_promotion_warns_and_its_failed_release_is_repaired_by_deploying_the_rotation(world):
+def test_a_promotion_warns_and_its_release_waits_for_a_manual_rotation(world):
     path = resource(
         "gitops.nyl/v1", "PromotionPath", "release", {"from": {"environment": "dev"}, "to": {"environment": "prod"}}
     )
     world.environment("prod", source={"fromPromotion": {"path": "release"}}).write("paths.yaml", path)
-    world.initialise("dev", "prod").reconcile()
+    manual(world).initialise("dev", "prod").reconcile()
     assert world.report("promote", "release").codes == set()
     world.reconcile("-e", "prod")
     web(world, 2).commit()
@@ -114,9 +212,9 @@ def test_promotion_warns_and_its_failed_release_is_repaired_by_deploying_the_rot
     (warning,) = world.report("promote", "release", "--dry-run", environ=NO_KEY).diagnostics
     assert "--unit db --unit web --reapply" in warning["fix"]
     assert world.report("promote", "release").codes == {ROTATED}
-    world.reconcile("-e", "prod", exits=3)
-    paste_fix(world, world.report("status", "-e", "prod", exits=3))
-    assert (world.report("status", "-e", "prod").codes, world.ran()) == (set(), ["web", "db", "web"])
+    world.reconcile("-e", "prod", exits=2)
+    paste_fix(world, world.report("status", "-e", "prod", exits=2))
+    assert (world.report("status", "-e", "prod").codes, world.ran()) == (set(), ["db", "web"])
 
 
 def test_redeploy_is_rejected_for_a_provider_whose_rotations_are_invisible(world):

@@ -1,4 +1,4 @@
-"""Outdated checkouts and rotations, with the real sops and age."""
+"""Outdated checkouts and manual rotations, with the real sops and age."""
 
 import re
 import shlex
@@ -22,7 +22,8 @@ LOG = 'echo "$TOKEN" >> "${HOME%/*}/ran.log"'
 
 @pytest.fixture
 def world(tmp_path):
-    world = World(tmp_path).environment().write("nyl.toml", f'[secrets]\nprovider = "sops"\nfile = "{FILE}"\n')
+    settings = f'[secrets]\nprovider = "sops"\nfile = "{FILE}"\nredeploy = false\n'
+    world = World(tmp_path).environment().write("nyl.toml", settings)
     encrypt(world, FILE, "token: old-token\nother: other-token\n")
     return app(world)
 

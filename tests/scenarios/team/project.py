@@ -136,7 +136,7 @@ class Project(DeployedProject):
             spec = {"from": {"environment": "dev"}, "to": {"environment": "prod"}}
             world.write("path.yaml", resource("gitops.nyl/v1", "PromotionPath", PROMOTION_PATH, spec))
 
-        world.write("nyl.toml", f'[secrets]\nprovider = "sops"\nfile = "{changes.SECRETS_FILE}"\nredeploy = true\n')
+        world.write("nyl.toml", f'[secrets]\nprovider = "sops"\nfile = "{changes.SECRETS_FILE}"\n')
         encrypt(world, changes.SECRETS_FILE, "token: unset\n")
 
         changes.declare_root(world, "store")

@@ -14,7 +14,6 @@ singles:
 - name: rotate-secret
   secrets: {token: second-token}
   gains: {token: second-token}
-  known_stop: without `secrets.redeploy`, a new secret runs no unit
 
 pairs:
 - - name: add-package

@@ -1,0 +1,196 @@
+"""Find the units that last ran with another secret than the SOPS file has, and decide whether they may receive it.
+
+Suppose that `db` sets the password with the *key* `db.password`, `web` depends on it and logs in, and a commit changes
+the value. Each receipt records the *version* of each secret, which is part of the random initialization vector that
+SOPS stores with the value. The file now has another version, so both units have an `OldSecret`.
+
+| Situation | Without other work | With a release |
+| --- | --- | --- |
+| Both units can run again | both run | both run |
+| One is an *obstacle*: it is held, or unsafe to repeat | neither runs | the other waits |
+| The new value is not merged, or `secrets.redeploy` is false | neither runs | each waits for the other |
+| The units' value was deployed *by hand*, and never merged | neither runs | both wait |
+
+--reapply ends a wait.
+
+The receipts of earlier nyl releases have no versions. nyl then *assumes* those of the file in the unit's source commit.
+"""
+
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from functools import cache, cached_property
+
+from nyl.core.structs import replace
+from nyl.engine.model.unit_graph import dependents_of, reachable
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.secrets_files import SecretsFile
+from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.rotations import OldSecret, Response, left_behind, withheld_keys
+from nyl.project.resources import EnvironmentSource
+from nyl.project.units import IMAGE_KIND, is_forward_only
+from nyl.state.model.documents import ObservedUnit
+from nyl.state.model.snapshot import StateSnapshot
+from nyl.units.driver import RecoveryPolicy
+
+
+class OldSecrets:
+    """Compares a SOPS file with the units' receipts. `snapshot` is the state that the command has started from."""
+
+    def __init__(
+        self, file: SecretsFile, prepared: PreparedEnvironment, snapshot: StateSnapshot, *, redeploys: bool
+    ) -> None:
+        self._file = file
+        self._prepared = prepared
+        self._state = snapshot
+        self._redeploys = redeploys
+        self._was_committed_since = cache(file.was_committed_since)
+        self.keys_by_unit = {name: keys for name, unit in prepared.units.items() if (keys := unit.requested_secrets)}
+        self.keys = set[str]().union(*self.keys_by_unit.values())
+        self._assumed_versions = self._versions_in_source_commits()
+        """Unit -> key -> version, for the units whose receipts record no versions."""
+        self.at_start = self.of_units(self.keys_by_unit, snapshot.observed.get)
+
+    def of_units(self, units: Iterable[str], observed_of: Callable[[str], ObservedUnit | None]) -> list[OldSecret]:
+        """Return the old secrets of several units, in their order."""
+        return [secret for name in units for secret in self.of_unit(name, observed_of(name))]
+
+    def of_unit(self, name: str, observed: ObservedUnit | None) -> Iterator[OldSecret]:
+        """Yield the versions in a unit's receipt that the file has replaced."""
+        if observed is None or observed.receipt is None:
+            return
+        receipt = observed.receipt
+        in_receipt = receipt.secret_versions
+        deployed = in_receipt or self._assumed_versions.get(name, {})
+        in_file = self._file.current.versions(self.keys_by_unit[name] & deployed.keys())
+        for key, version in in_file.items():
+            if version == deployed[key]:
+                continue
+            response = self._response(self._prepared.units[name], key, is_version_assumed=not in_receipt)
+            secret = OldSecret(name, key, deployed[key], response)
+            if key in receipt.overridden_secrets:
+                yield replace(secret, overrides_file=version in receipt.overridden_secrets[key])
+            else:
+                yield replace(secret, unknown_origin_at=receipt.started_at)
+
+    def is_redeployed(self, secret: OldSecret) -> bool:
+        """Return whether a reconcile runs a unit again to replace this secret."""
+        is_repeatable = self._redeploys and secret.response is Response.RUNS
+        return is_repeatable and secret.key not in self._keys_not_redeployed
+
+    def may_be_newer(self, secret: OldSecret) -> bool:
+        """Return whether a unit's value may have been deployed by hand, to replace the one that the file still has."""
+        if secret.response is Response.IGNORES or self._prepared.environment.is_preview:
+            return False
+        if secret.unknown_origin_at is None:
+            return secret.overrides_file
+        # The file's value is the newer one only if a commit has replaced the unit's value after the unit received it.
+        return not self._was_committed_since(secret.key, secret.version, secret.unknown_origin_at)
+
+    def causes_to_wait(self, unit: str, ledger: Ledger, reapplied: Container[str]) -> Iterator[OldSecret]:
+        """Yield the old secrets for which a unit must not run. It waits for:
+
+        * its own secret, if that may be newer than the file's;
+        * a dependency's, which may set the password that the unit logs in with;
+        * a dependent's that no reconcile replaces, because the unit may set the password that the dependent uses.
+
+        Units without a dependency between them usually share an API token, which needs no order.
+        """
+        # A preview follows its branch, and `nyl preview up` has no --reapply.
+        if unit not in self.keys_by_unit or self._prepared.environment.is_preview:
+            return
+        for secret in self.of_unit(unit, ledger.observed_of(unit)):
+            dependencies = self._related_secrets(unit, lambda name: self._prepared.units[name].needs, ledger)
+            if unit in reapplied:
+                # If --reapply selects a dependency too, that unit may still await its approval.
+                yield from left_behind(secret, (each for each in dependencies if each.unit in reapplied))
+                continue
+            if self.may_be_newer(secret):
+                yield secret
+            yield from left_behind(secret, dependencies)
+            if secret.response is Response.RUNS and not self.is_redeployed(secret):
+                yield from left_behind(secret, self._dependents_not_redeployed(unit, ledger))
+
+    @cached_property
+    def unmerged_keys(self) -> set[str]:
+        """The keys whose value in the file is not the newest one of the source commit or the default branch.
+
+        For example, the checkout is a feature branch with a new password, while the environment deploys `main`.
+        """
+        return self.keys - self._file.merged_keys(self._prepared.source, self.keys)
+
+    def _response(self, unit: CheckedUnit, key: str, *, is_version_assumed: bool) -> Response:
+        """Classify how a unit responds to the rotation of one key. The last three responses can be obstacles.
+
+        * RUNS: The unit can run again with the new value.
+        * IGNORES: It needs the secret only while it runs.
+        * HELD: It has a hold.
+        * UNSAFE: It may have stored the old value, but is not safe to repeat.
+        * UNKNOWN: It could run, but its old version is only assumed, so it may already have the new value.
+        """
+        # A driver's own secret, such as a registry's password, is rarely part of the unit's result.
+        if is_driver_secret(unit, key):
+            return Response.IGNORES
+        desired = self._state.desired.get(unit.name)
+        if desired is not None and desired.hold is not None:
+            return Response.HELD
+        # An image build needs the secret only while it runs, and so does a migration, which has `forwardOnly: true`.
+        if unit.rendered.kind == IMAGE_KIND:
+            return Response.IGNORES
+        is_safe_to_repeat = recovery_policy(unit, unit.rendered.spec) is RecoveryPolicy.CONVERGE
+        if not is_safe_to_repeat:
+            return Response.IGNORES if is_forward_only(unit.rendered.spec) else Response.UNSAFE
+        # An assumed version is that of the unit's source commit, but the unit received the secrets of the checkout.
+        # The two are certain to be the same only if the environment runs HEAD, which is the default source.
+        runs_head = self._prepared.environment.source == EnvironmentSource()
+        if is_version_assumed and not runs_head:
+            return Response.UNKNOWN
+        return Response.RUNS
+
+    @cached_property
+    def _keys_not_redeployed(self) -> set[str]:
+        """The keys whose rotation runs no unit, because of an obstacle, or because the file's value may be outdated.
+
+        They are decided once, so that a run does not change its mind after some units have received the new value.
+        """
+        return self._withheld_keys(self.at_start)
+
+    def _withheld_keys(self, old: list[OldSecret]) -> set[str]:
+        repeatable = (each for each in old if each.response is Response.RUNS)
+        deployed_by_hand = {each.key for each in repeatable if self.may_be_newer(each)}
+        return withheld_keys(old, self.unmerged_keys | deployed_by_hand)
+
+    def _related_secrets(
+        self, unit: str, neighbours: Callable[[str], Iterable[str]], ledger: Ledger
+    ) -> list[OldSecret]:
+        """Return the old secrets of a unit's direct and indirect `neighbours`."""
+        related = (reachable(unit, neighbours) - {unit}) & self.keys_by_unit.keys()
+        secrets = self.of_units(sorted(related), ledger.observed_of)
+        # A rollback skips even an idempotent migration, and must not wait for it.
+        return [each for each in secrets if not is_forward_only(self._prepared.units[each.unit].rendered.spec)]
+
+    def _dependents_not_redeployed(self, unit: str, ledger: Ledger) -> list[OldSecret]:
+        secrets = self._related_secrets(unit, self._dependents.__getitem__, ledger)
+        if not (secrets and self._redeploys):
+            return secrets
+        # Use the present receipts. If a one-off script has just set the new password, its users must follow.
+        withheld = self._withheld_keys(self.of_units(self.keys_by_unit, ledger.observed_of))
+        return [each for each in secrets if each.key in withheld]
+
+    @cached_property
+    def _dependents(self) -> Mapping[str, set[str]]:
+        return dependents_of({name: unit.needs for name, unit in self._prepared.units.items()})
+
+    def _versions_in_source_commits(self) -> dict[str, dict[str, str]]:
+        """For each unit whose receipt has no versions, as in earlier releases, return those of its source commit."""
+        commits = {}
+        for name in self.keys_by_unit.keys() & self._state.desired.keys() & self._state.observed.keys():
+            receipt = self._state.observed[name].receipt
+            if receipt is not None and not receipt.secret_versions:
+                commits[name] = self._state.desired[name].source_commit
+        self._file.fetch(commits.values())
+        return {name: self._file.at(commit).versions(self.keys_by_unit[name]) for name, commit in commits.items()}
+
+
+def is_driver_secret(unit: CheckedUnit, key: str) -> bool:
+    """Return whether only the driver reads one of a unit's secrets, so that it is not in the unit's `env.secrets`."""
+    return key not in unit.rendered.secrets.values()
