@@ -83,7 +83,7 @@ STACK = with_identity(version("a", "dropdb shop", version("b", "dropdb pr-7-b"))
     {
         "its own name": (version("a"), in_dev(), Removed(), "a", 0),
         "the teardown of dev": (SHARED, in_dev(), "released", "", 1),
-        "dev has another teardown": (SHARED, in_dev("dropdb other"), Removed(), "a", 0),
+        "dev has another teardown": (SHARED, in_dev("dropdb other"), Code.TEARDOWN_INCOMPLETE, "", 0),
         "dev never ran it": (SHARED, in_dev(exists=False), Removed(), "a", 0),
         "dev has another kind": (SHARED, in_dev(kind="OpenTofu"), Removed(), "a", 0),
         "another kind": (STACK, in_dev(), Removed(), "a", 0),

@@ -233,7 +233,7 @@ def test_a_push_that_breaks_the_makefile_does_not_block_the_removal(project, bro
 
 
 def test_a_teardown_deletes_the_deployed_resource_after_an_imported_name_has_changed(project):
-    declare(project, NODE).initialise().reconcile()
+    declare(project, NODE | {"files": ["up.js", "!config.js"]}).initialise().reconcile()
     (project.tmp / "home/cloud/orders").touch()
     project.write("config.js", "exports.file = process.env.HOME + '/cloud/orders'")
     project.write("down.js", FILES["down.js"] + ";").commit()
