@@ -47,6 +47,10 @@ class TreeUpdate(Struct, frozen=True):
 
     def check(self, *, force: bool) -> None:
         """Raise the errors that prevent the update. `force` only allows overwriting manual edits."""
+        self.problems(force=force).raise_any()
+
+    def problems(self, *, force: bool) -> Problems:
+        """Return the errors that `check` raises."""
         problems = Problems()
         for error in (*self.unreadable, *self.errors):
             problems.add(error)
@@ -54,7 +58,7 @@ class TreeUpdate(Struct, frozen=True):
             problems.add(_edited_error(self))
         if self.changes.obstacles:
             problems.add(_unowned_error(self))
-        problems.raise_any()
+        return problems
 
 
 def tree_update(

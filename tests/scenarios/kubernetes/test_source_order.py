@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from tests.support.worlds.trees import TreeWorld
+from tests.support.worlds.trees import SETTINGS, TreeWorld
 
 SUPERSEDED = {"NYL-SOURCE-SUPERSEDED"}
 
@@ -38,6 +38,12 @@ def test_force_publishes_an_older_commit(world):
     world.git("reset", "-q", "--hard", "two")
     world.nyl("publish-tree", "--force")
     assert _published(world) == "two"
+
+
+def test_the_refusal_also_names_a_manual_edit_that_force_would_overwrite(world):
+    world.by_hand({f"prod/{SETTINGS}": "edited: true\n"})
+    world.git("reset", "-q", "--hard", "two")
+    assert world.report("publish-tree", exits=1).codes == {*SUPERSEDED, "NYL-TREE-EDITED"}
 
 
 def test_a_new_commit_on_an_outdated_branch_is_refused(world):
