@@ -4,6 +4,7 @@
 therefore holds the step's output from the first line that looks like a diff until the step has ended.
 """
 
+from collections import deque
 from collections.abc import Callable
 
 from nyl.core.previous_values import counterparts, may_start_diff
@@ -12,6 +13,9 @@ from nyl.units.commands.steps import StepFiles
 from nyl.units.context import UnitContext, display_masker
 from nyl.units.driver import ExecutionContext
 from nyl.units.streams import LastLines
+
+_CONTEXT_LINES = 100
+"""How many printed lines are searched with the held ones. They may have a hunk's heading, or the new secret."""
 
 
 def hiding_previous_values(
@@ -23,15 +27,14 @@ def hiding_previous_values(
     masker = display_masker(context)
     original_sink = context.sink
     printer = LastLines(original_sink)
-    last_printed = ""
+    last_printed = deque[str](maxlen=_CONTEXT_LINES)
     held: list[str] = []
 
     def hold_diff(line: str) -> None:
-        nonlocal last_printed
         if held or (masker.longest and may_start_diff(line)):
             held.append(line)
         else:
-            last_printed = line
+            last_printed.append(line)
             printer(line)
 
     context.sink = hold_diff
@@ -39,7 +42,7 @@ def hiding_previous_values(
         result, files = run()
     finally:
         context.sink = original_sink
-    for diff in ("\n".join((last_printed, *held)), context.readable(result.stdout)):
+    for diff in ("\n".join((*last_printed, *held)), context.readable(result.stdout)):
         masker.hide_variables(each.text for each in counterparts(diff))
     for line in held:
         printer(masker.mask_registered(line))

@@ -13,7 +13,7 @@ nyl asks only about a state that the tool has just read, because `init` creates 
 
 import json
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -51,9 +51,10 @@ def mask_foreign_outputs(workdir: Workdir, read: Sequence[RemoteState], stored: 
             continue
         public_names = next((names for asked, names in answers if state.has_location_of(asked)), None)
         if public_names is not None:
-            hidden += [value for name, value in state.outputs.items() if name not in public_names]
+            hidden += _secret_values(state.outputs, public_names)
         elif state.name not in context.former_reads:
-            hidden += [value for value in state.outputs.values() if value not in public_values]
+            confirmed = {name for name, value in state.outputs.items() if value in public_values}
+            hidden += _secret_values(state.outputs, confirmed)
     hide_values(workdir, hidden)
 
 
@@ -74,8 +75,18 @@ def mask_backend_outputs(workdir: Workdir, state: RemoteState) -> set[str]:
         problem = f"(nyl: cannot determine which outputs of {state.address.partition('[')[0]} are sensitive"
         show_progress(workdir.context, f"{problem}, so all of them are masked.)")
         return set()
-    hide_values(workdir, [output.get("value") for name, output in outputs.items() if name not in public])
+    hide_values(workdir, _secret_values({name: output.get("value") for name, output in outputs.items()}, public))
     return public
+
+
+def _secret_values(outputs: Mapping[str, Any], public_names: Set[str]) -> list[Any]:
+    """Return the sensitive outputs. An object such as `{host, password}` loses the members that are public outputs."""
+    public = [outputs[name] for name in public_names if name in outputs]
+    secret = []
+    for name in outputs.keys() - public_names:
+        value = outputs[name]
+        secret += [each for each in value.values() if each not in public] if isinstance(value, dict) else [value]
+    return secret
 
 
 def _read_file(workdir: Workdir, state: RemoteState) -> Mapping[str, Any]:

@@ -55,4 +55,4 @@ def test_the_digest_still_covers_the_old_password(bench):
 
 def test_the_output_before_a_diff_is_not_delayed(bench):
     bench.context.sink = lambda line: (bench.checkout / line).touch()
-    assert not run(bench, "verify", "echo shown; until test -e shown; do sleep 0.05; done").drifted
+    assert not run(bench, "verify", "echo '+ traced'; echo shown; until test -e shown; do sleep 0.05; done").drifted

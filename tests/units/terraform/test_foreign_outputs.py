@@ -26,6 +26,7 @@ def foreign_state(password):
     outputs = {
         "host": {"value": "db.example.test", "type": "string"},
         "password": {"value": password, "type": "string", "sensitive": True},
+        "login": {"value": {"host": "db.example.test", "pw": password}, "type": ["map", "string"], "sensitive": True},
     }
     provider = 'provider["registry.example.test/acme/db"]'
     resource = {"mode": "managed", "type": "db_user", "name": "a", "provider": provider}
