@@ -9,28 +9,28 @@ overwrite and delete:
 | `dropdb shop-$NYL_ENVIRONMENT`, if `command` uses the name too | yes, by the preview's name |
 | `dropdb $(jq .id $NYL_RECEIPT)`, or an argument from `fromUnit` | yes, by an output |
 | `dropdb shop`, even if `env` has another size in the preview | no |
-| `echo removing pr-7; dropdb shop` | no, because a message selects nothing |
+| `echo removing pr-7; dropdb shop` | no, because a message selects nothing; see `selecting_text.py` |
 
 `nyl preview up` refuses a Command that is not separate, and a removal skips its teardown.
 """
 
 import re
 from collections.abc import Mapping
+from functools import cached_property
 from typing import Any
 
 from msgspec import Struct
 
-from nyl.engine.rules.twins import both_steps_read, strings, teardown_text
+from nyl.engine.rules.attempts import teardown_inputs
+from nyl.engine.rules.selecting_text import selecting_text, written_files
+from nyl.engine.rules.twins import strings, teardown_text
 from nyl.state.model.documents import Data
-
-_PIPED_SEMICOLON = re.compile(r""";(?=["']\s*\|[^|])""")
-"""The `;` in `echo "DROP DATABASE pr_7;" | psql`, which `teardown_text` would take for the end of a message."""
 
 _EFFECT_IN_MESSAGE = re.compile(r">(?!&)|\$\(|`")
 """A redirection to a file or a command substitution, as in `echo > shop.conf` or `echo $(dropdb shop)`."""
 
 
-class Steps(Struct, frozen=True):
+class Steps(Struct, frozen=True, dict=True):
     """A Command's spec, whose references may be unresolved, and the relevant lines of its files."""
 
     spec: Data
@@ -41,12 +41,11 @@ class Steps(Struct, frozen=True):
 
     def teardown_reads(self, variable: str) -> bool:
         """Return whether the teardown uses a variable, in its spec or its files, for more than a log message."""
-        text = teardown_text(self._spec_with_files)
-        return re.search(rf"\b{re.escape(variable)}\b", text) is not None
+        return re.search(rf"\b{re.escape(variable)}\b", self._teardown_text) is not None
 
     def both_read(self, variable: str) -> bool:
         """Return whether both `command` and `teardown` use a variable, in the spec or in their files."""
-        return both_steps_read(self._spec_with_files, variable)
+        return variable in self.command_text and self.teardown_reads(variable)
 
     @property
     def teardown_arguments(self) -> list[Any]:
@@ -58,12 +57,17 @@ class Steps(Struct, frozen=True):
         read = [content for variable, content in content_by_variable.items() if self.teardown_reads(variable)]
         return [spec.get("teardown"), spec.get("workingDir"), *read]
 
-    @property
-    def _spec_with_files(self) -> Data:
-        """The spec with the lines of each step's files added to that step. It is only searched, never run."""
-        command = [self.spec.get("command"), *self.command_lines]
-        teardown = [self.spec.get("teardown"), *self.teardown_lines]
-        return {**self.spec, "command": command, "teardown": teardown}
+    @cached_property
+    def command_text(self) -> str:
+        """The text from which `command` can select a resource, in the spec or in its files."""
+        inputs = [self.spec.get(field) for field in ("command", "values", "env")]
+        scripts = [*strings(inputs), *self.command_lines]
+        # `echo 1 > db/$NYL_ENVIRONMENT` creates a resource, whereas a teardown would only write a log in that way.
+        return "\n".join([selecting_text(scripts), *written_files(scripts)])
+
+    @cached_property
+    def _teardown_text(self) -> str:
+        return selecting_text([*strings(teardown_inputs(self.spec)), *self.teardown_lines])
 
 
 def is_separate(steps: Steps, preview: str) -> bool:
@@ -78,20 +82,19 @@ def deletes_nothing(steps: Steps) -> bool:
     teardown = steps.spec.get("teardown")
     if any(_EFFECT_IN_MESSAGE.search(text) for text in strings(teardown)):
         return False
-    return set(_without_messages(teardown).split()) <= {"true"}
+    return set(teardown_text({"teardown": teardown}).split()) <= {"true"}
 
 
 def selects_by_variable(steps: Steps, preview: str) -> bool:
     """Return whether a teardown reads NYL_ENVIRONMENT, and `command` uses that variable or the preview's name."""
     if steps.both_read("NYL_ENVIRONMENT"):
         return True
-    command_inputs = [steps.spec.get(field) for field in ("command", "values", "env")]
-    return steps.teardown_reads("NYL_ENVIRONMENT") and has_name(_without_messages(command_inputs), preview)
+    return steps.teardown_reads("NYL_ENVIRONMENT") and has_name(steps.command_text, preview)
 
 
 def selects_by_name(steps: Steps, preview: str) -> bool:
     """Return whether the preview's name is in the teardown, or in a value that it reads."""
-    return has_name(_without_messages(steps.teardown_arguments), preview)
+    return has_name(selecting_text(strings(steps.teardown_arguments)), preview)
 
 
 def selects_by_output(steps: Steps, preview: str) -> bool:
@@ -109,10 +112,6 @@ def has_name(text: str, preview: str) -> bool:
     # Databases and storage accounts forbid hyphens, so `pr-7` also appears as `pr_7` or `pr7`.
     name = r"[\W_]?".join(map(re.escape, preview.split("-")))
     return re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", text, re.IGNORECASE) is not None
-
-
-def _without_messages(value: Any) -> str:
-    return teardown_text({"teardown": [_PIPED_SEMICOLON.sub("", text) for text in strings(value)]})
 
 
 def _refers_to(value: Any, environment: str) -> bool:

@@ -22,6 +22,7 @@ RECEIPT = ("dropdb $(jq .id $NYL_RECEIPT)",)
 DROP_BY_NAME = {"teardown": "dropdb $NYL_ENVIRONMENT"}
 BY_NAME = DROP_BY_NAME | {"command": "createdb $NYL_ENVIRONMENT"}
 DROP_PR_7 = {"teardown": "dropdb pr-7"}
+LOGGED = {step: f'log "Changing $NYL_ENVIRONMENT"; {script}' for step, script in SPEC.items()}
 OUTPUT = {"outputs": {"id": 1}}
 
 
@@ -63,6 +64,8 @@ def teardown(command_lines=(), teardown_lines=(), **unit):
         ),
         "only the command differs": (teardown(command="createdb pr-7"), {}, True),
         "it is only in a message": (teardown(ENVIRONMENT, ("echo $NYL_ENVIRONMENT",)), {}, True),
+        "both steps log it": (teardown(**LOGGED), LOGGED, True),
+        "both steps of another unit log it": (teardown(name="copy", **LOGGED), LOGGED, True),
         "both read the same unit name": (teardown(UNIT, UNIT), {}, True),
         "both read another unit name": (teardown(UNIT, UNIT, name="copy"), {}, False),
         "another unit name that is not read": (teardown(name="copy"), {}, True),

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.long
 CLAIMS = [f"db/{NAME}"]
 BUCKET = {"command": "touch ~/cloud/bucket", "teardown": "rm ~/cloud/bucket"}
 TAGGED = BUCKET | {"command": "echo $NYL_ENVIRONMENT > ~/cloud/bucket"}
-PIPED = {"command": "touch ~/cloud/$NYL_ENVIRONMENT", "teardown": 'echo "rm ~/cloud/$NYL_ENVIRONMENT;" | sh'}
+HIDDEN = {"command": "touch ~/cloud/$NYL_ENVIRONMENT", "teardown": "sh ~/cdk rm"}
 NODE = {"command": ["node", "up.js"], "teardown": ["node", "down.js"], "files": ["up.js"]}
 FILES = {
     "app.py": "import os\nprint(os.environ['NYL_ENVIRONMENT'])",
@@ -30,7 +30,7 @@ FILES = {
 }
 OWN = {
     "a tool loads the file": {"command": "sh ~/cdk touch", "teardown": "sh ~/cdk rm", "files": ["app.py"]},
-    "a piped statement": PIPED,
+    "only a tool deletes by the name": HIDDEN,
     "a CI variable": {"command": "touch ~/cloud/$DB", "teardown": "rm ~/cloud/$DB", "env": {"passthrough": ["DB"]}},
     "a constant output": {"command": "sh up.sh", "teardown": "sh down.sh", "outputs": {"port": {"type": "integer"}}},
     "an import": NODE,
@@ -160,7 +160,7 @@ def test_required_claims_accept_only_separate_resources_and_commands_without_a_t
     assert up(project, exits=1).codes == {"NYL-RESOURCE-CLAIMED"}
     declare(project, BUCKET, "bucket", labels={})
     declare(project, {"command": "true"}, "test")
-    deploy(declare(project, PIPED, claims=CLAIMS), up)
+    deploy(declare(project, HIDDEN, claims=CLAIMS), up)
     down(project)
     assert resources(project) == ["bucket", "dev"]
 
@@ -177,17 +177,17 @@ def test_a_preview_that_may_have_its_own_resource_is_kept_until_claims_are_added
 
 @pytest.mark.parametrize(("fix", "left"), [(0, ["dev"]), (1, ["dev", "pr-7"])])
 def test_a_teardown_of_all_units_asks_as_a_removal_does(project, fix, left):
-    deploy(declare(project, PIPED))
+    deploy(declare(project, HIDDEN))
     kept = project.report("teardown", "-e", "pr-7", "--all", exits=2)
-    declare(project, PIPED, claims=CLAIMS).commit(push=False)
+    declare(project, HIDDEN, claims=CLAIMS).commit(push=False)
     project.nyl(*fixes(kept)[fix])
     assert resources(project) == left
 
 
 def test_claims_of_an_update_count_before_dev_has_recorded_any(project):
-    deploy(declare(project, PIPED))
+    deploy(declare(project, HIDDEN))
     down(project, exits=2)
-    declare(project, PIPED, claims=CLAIMS).commit(branch="feature")
+    declare(project, HIDDEN, claims=CLAIMS).commit(branch="feature")
     assert up(project).codes == down(project).codes == set()
     assert resources(project) == ["dev"]
 
@@ -202,16 +202,16 @@ def test_a_shared_resource_that_is_tagged_with_the_name_survives_prune_and_the_s
 
 
 def test_both_fixes_combine_if_a_shared_unit_depends_on_one_of_the_previews_own(project):
-    deploy(declare(declare(project, PIPED), TAGGED, "bucket", dependsOn=["db"]))
+    deploy(declare(declare(project, HIDDEN), TAGGED, "bucket", dependsOn=["db"]))
     kept = down(project, exits=2)
     assert {each["unit"] for each in kept.diagnostics if "--source" in each["fix"]} == {"bucket", "db"}
-    declare(project, PIPED, claims=CLAIMS).commit()
+    declare(project, HIDDEN, claims=CLAIMS).commit()
     _, if_shared = fixes(project.report(*fixes(kept)[0], exits=2))
     project.nyl(*if_shared)
     assert (resources(project), preview_refs(project)) == (["bucket", "dev"], [])
 
 
-@pytest.mark.parametrize(("spec", "claim", "exits"), [(TAGGED, "bucket", 0), (PIPED, "db/pr-7", 1)])
+@pytest.mark.parametrize(("spec", "claim", "exits"), [(TAGGED, "bucket", 0), (HIDDEN, "db/pr-7", 1)])
 def test_an_added_claim_that_dev_declares_too_deletes_nothing(project, spec, claim, exits):
     deploy(declare(project, spec))
     before = resources(project)
