@@ -84,15 +84,15 @@ def test_a_groups_protection_keeps_a_claim_that_leaves_its_release(world):
     assert publish_and_compare(world, "db") == [set(), set(), {"PersistentVolumeClaim data"}]
 
 
-def test_a_renamed_release_loses_its_claim(world):
-    world.group(namespace=RETAIN).release("db", claim(), protected(claim("archive"))).deploy("db")
+def test_a_renamed_release_loses_its_service_and_keeps_its_protected_claim(world):
+    world.group(namespace=RETAIN).release("db", service(), protected(claim("archive"))).deploy("db")
     old = world.root / "applications/shop/db.yaml"
     world.write("applications/shop/postgres.yaml", old.read_text().replace("name: db\n", "name: postgres\n"))
     # The new Application does not sync, because a race with it decides whether Argo CD deletes an object.
     world.group(namespace=RETAIN, syncPolicy={}).remove("applications/shop/db.yaml")
     assert publish_and_compare(world) == [
-        {"PersistentVolumeClaim data"},
-        {"Application.argoproj.io db"},
+        set(),
+        {"Application.argoproj.io db", "Service web"},
         {"Namespace db", "PersistentVolumeClaim archive"},
     ]
 
@@ -105,15 +105,11 @@ def test_a_release_that_moves_to_another_group_keeps_everything(world):
 
 
 def test_an_object_that_moves_to_another_release_is_kept_only_with_a_protection(world):
-    claims = claim(), protected(claim("archive"), "Prune=false")
-    world.release("db", deployment(), *claims).deploy("db")
+    moved = service(), protected(claim("archive"), "Prune=false")
+    world.release("db", deployment(), *moved).deploy("db")
     shared = {world.of("db"): {"owner": {"kind": "Release", "applicationGroup": "shop", "release": "db"}}}
     world.group(sharedNamespaces=shared).release("db", deployment())
     # As above, the new Application does not sync.
     world.group("storage", sharedNamespaces=shared, destinationNamespace=world.of("db"), syncPolicy={})
-    world.release("disks", *claims, group="storage")
-    assert publish_and_compare(world, "db") == [
-        {"PersistentVolumeClaim data"},
-        set(),
-        {"PersistentVolumeClaim archive"},
-    ]
+    world.release("disks", *moved, group="storage")
+    assert publish_and_compare(world, "db") == [set(), {"Service web"}, {"PersistentVolumeClaim archive"}]
