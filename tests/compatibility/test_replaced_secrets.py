@@ -28,7 +28,7 @@ def world(tmp_path: Path, released: Released) -> World:
     world.commit()
     world.nyl("state", "init", "-e", "dev", environ=released)
     world.reconcile(environ=released)
-    assert "overriddenSecrets" not in world.stored("observed/units/db.yaml")["receipt"]
+    assert "mergedSecrets" not in world.stored("observed/units/db.yaml")["receipt"]
     return world
 
 
@@ -77,6 +77,15 @@ def test_an_upgrade_keeps_a_password_that_was_deployed_by_hand(
 
     paste_fix(world, stopped)
     assert (world.report("status").codes, world.ran()) == (set(), ["db", "web"])
+
+
+@pytest.mark.long
+def test_the_printed_commands_end_the_wait_after_the_password_is_set_again(world: World, released: Released) -> None:
+    deploy_by_hand(world, environ=released)
+    set_secret(world, FILE, "password", "by-hand")
+    web(world, 2).commit()
+    paste_fix(world, world.reconcile(exits=2))
+    assert (world.report("status").codes, live(world)) == (set(), ("by-hand", 2))
 
 
 @pytest.mark.long

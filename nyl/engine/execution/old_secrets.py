@@ -11,7 +11,7 @@ SOPS stores with the value. The file now has another version, so both units have
 | The new value is not merged, or `secrets.redeploy` is false | neither runs | each waits for the other |
 | The units' value was deployed *by hand*, and never merged | neither runs | both wait |
 
---reapply ends a wait.
+A unit that receives the key for the first time waits as `web` does. --reapply ends a wait.
 
 The receipts of earlier nyl releases have no versions. nyl then *assumes* those of the file in the unit's source commit.
 """
@@ -19,7 +19,6 @@ The receipts of earlier nyl releases have no versions. nyl then *assumes* those 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from functools import cache, cached_property
 
-from nyl.core.structs import replace
 from nyl.engine.model.unit_graph import dependents_of, reachable
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.secrets_files import SecretsFile
@@ -66,11 +65,8 @@ class OldSecrets:
             if version == deployed[key]:
                 continue
             response = self._response(self._prepared.units[name], key, is_version_assumed=not in_receipt)
-            secret = OldSecret(name, key, deployed[key], response)
-            if key in receipt.overridden_secrets:
-                yield replace(secret, overrides_file=version in receipt.overridden_secrets[key])
-            else:
-                yield replace(secret, unknown_origin_at=receipt.started_at)
+            unmerged_at = None if key in receipt.merged_secrets else receipt.started_at
+            yield OldSecret(name, key, deployed[key], response, unmerged_at)
 
     def is_redeployed(self, secret: OldSecret) -> bool:
         """Return whether a reconcile runs a unit again to replace this secret."""
@@ -81,10 +77,11 @@ class OldSecrets:
         """Return whether a unit's value may have been deployed by hand, to replace the one that the file still has."""
         if secret.response is Response.IGNORES or self._prepared.environment.is_preview:
             return False
-        if secret.unknown_origin_at is None:
-            return secret.overrides_file
+        if secret.unmerged_at is None:
+            return False
         # The file's value is the newer one only if a commit has replaced the unit's value after the unit received it.
-        return not self._was_committed_since(secret.key, secret.version, secret.unknown_origin_at)
+        # A new version alone proves nothing, because re-encrypting the file gives one to the replaced value too.
+        return not self._was_committed_since(secret.key, secret.version, secret.unmerged_at)
 
     def causes_to_wait(self, unit: str, ledger: Ledger, reapplied: Container[str]) -> Iterator[OldSecret]:
         """Yield the old secrets for which a unit must not run. It waits for:
@@ -98,8 +95,11 @@ class OldSecrets:
         # A preview follows its branch, and `nyl preview up` has no --reapply.
         if unit not in self.keys_by_unit or self._prepared.environment.is_preview:
             return
+        for cause in self._causes_before_first_use(unit, ledger):
+            if unit not in reapplied or (cause.unit in reapplied and cause.unit in reachable(unit, self._needs)):
+                yield cause
         for secret in self.of_unit(unit, ledger.observed_of(unit)):
-            dependencies = self._related_secrets(unit, lambda name: self._prepared.units[name].needs, ledger)
+            dependencies = self._related_secrets(unit, self._needs, ledger)
             if unit in reapplied:
                 # If --reapply selects a dependency too, that unit may still await its approval.
                 yield from left_behind(secret, (each for each in dependencies if each.unit in reapplied))
@@ -117,6 +117,41 @@ class OldSecrets:
         For example, the checkout is a feature branch with a new password, while the environment deploys `main`.
         """
         return self.keys - self._file.merged_keys(self._prepared.source, self.keys)
+
+    def _causes_before_first_use(self, unit: str, ledger: Ledger) -> list[OldSecret]:
+        """Return the other units' old secrets for the keys that a unit has not received yet.
+
+        They are those of its dependencies, and any that may be newer than the file's.
+        """
+        receipt = ledger.receipt_of(unit)
+        new_keys = self.keys_by_unit[unit].difference(receipt.secret_versions if receipt else ())
+        if not new_keys:
+            return []
+        dependencies = self._related_secrets(unit, self._needs, ledger)
+        others = self.of_units(sorted(self.keys_by_unit.keys() - {unit}), ledger.observed_of)
+        in_use = (each for each in others if each.key in new_keys and each.response is not Response.IGNORES)
+        causes = (each for each in in_use if each in dependencies or self.may_be_newer(each))
+        return [each for each in causes if not self._was_skipped(each, ledger)]
+
+    def _was_skipped(self, secret: OldSecret, ledger: Ledger) -> bool:
+        """Return whether a user has left a one-off script out of a rotation, and so decided that it needs no new value.
+
+        That is so if one of its dependencies or dependents has received the file's value since the script ran.
+        """
+        script = ledger.receipt_of(secret.unit)
+        if secret.response is not Response.UNSAFE or script is None:
+            return False
+        version = self._file.current.versions([secret.key])[secret.key]
+        related = reachable(secret.unit, self._needs) | reachable(secret.unit, self._dependents.__getitem__)
+        for name in related:
+            receipt = ledger.receipt_of(name)
+            if receipt is None or receipt.secret_versions.get(secret.key) != version:
+                continue
+            # An image or a migration that the script depends on receives the value without waiting for the script.
+            response = self._response(self._prepared.units[name], secret.key, is_version_assumed=False)
+            if receipt.started_at > script.started_at and response is not Response.IGNORES:
+                return True
+        return False
 
     def _response(self, unit: CheckedUnit, key: str, *, is_version_assumed: bool) -> Response:
         """Classify how a unit responds to the rotation of one key. The last three responses can be obstacles.
@@ -175,6 +210,9 @@ class OldSecrets:
         # Use the present receipts. If a one-off script has just set the new password, its users must follow.
         withheld = self._withheld_keys(self.of_units(self.keys_by_unit, ledger.observed_of))
         return [each for each in secrets if each.key in withheld]
+
+    def _needs(self, unit: str) -> Iterable[str]:
+        return self._prepared.units[unit].needs
 
     @cached_property
     def _dependents(self) -> Mapping[str, set[str]]:

@@ -15,6 +15,7 @@ from tests.support.worlds.passwords import (
     manual,
     paste_fix,
     project,
+    reencrypt,
     rotate,
     web,
 )
@@ -124,24 +125,56 @@ def test_only_reapply_restores_a_password_that_was_replaced_by_hand(world):
 
 
 @pytest.mark.long
-def test_merging_a_password_after_it_was_deployed_by_hand_ends_the_wait(world):
+def test_reencryption_does_not_restore_a_password_that_was_replaced_by_hand(world):
     world.initialise().reconcile()
     deploy_by_hand(world)
-    web(world, 2).commit()
-    world.reconcile(exits=2)
-    set_secret(world, FILE, "password", "by-hand")
-    world.commit()
-    assert (world.reconcile().codes, live(world)) == (set(), ("by-hand", 2))
+    reencrypt(world)
+    assert (world.reconcile().codes, world.ran(), live(world)) == ({ROTATED}, [], ("by-hand", 1))
 
 
 @pytest.mark.long
-def test_a_reverted_rotation_is_deployed(world):
+def test_the_printed_commands_end_the_wait_after_the_password_is_set_again(world):
     world.initialise().reconcile()
-    rotate(world)
-    world.reconcile()
+    deploy_by_hand(world)
+    set_secret(world, FILE, "password", "by-hand")
+    web(world, 2).commit()
+    paste_fix(world, world.reconcile(exits=2))
+    assert (world.report("status").codes, live(world)) == (set(), ("by-hand", 2))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_deployed_first", [False, True])
+def test_a_reverted_rotation_is_deployed(world, is_deployed_first):
+    world.initialise().reconcile()
+    set_secret(world, FILE, "password", "new-password")
+    if is_deployed_first:
+        world.reconcile("--unit", "db", "--unit", "web", "--reapply", "--reason", "Leak")
+    world.commit()
+    assert (world.reconcile().codes, live(world)) == (set(), ("new-password", 1))
     world.git("revert", "--no-commit", "HEAD")
     world.commit()
     assert (world.reconcile().codes, live(world)) == (set(), ("old-password", 1))
+
+
+@pytest.mark.long
+def test_a_new_unit_waits_until_the_printed_commands_deploy_the_rotation(world):
+    db(world, idempotent=False).initialise().reconcile()
+    rotate(world.unit("worker", dependsOn=["db"], **USES_PASSWORD))
+    stopped = world.reconcile(exits=2)
+    assert world.ran() == []
+    paste_fix(world, stopped)
+    assert (world.report("status").codes, world.ran()) == (set(), ["db", "web", "worker"])
+
+
+@pytest.mark.long
+def test_one_printed_command_finishes_a_rollback_after_reencryption(world):
+    world.unit("seed", dependsOn=["db"], **USES_PASSWORD | {"idempotent": False}).initialise().reconcile()
+    web(world, 2).commit()
+    world.reconcile()
+    reencrypt(world)
+    stopped = world.report("rollback", "-e", "dev", "--yes", exits=2)
+    paste_fix(world, stopped, limit=1)
+    assert (world.ran(), live(world)) == (["db", "web"], ("old-password", 1))
 
 
 @pytest.mark.long

@@ -40,12 +40,18 @@ def rotate(world):
     world.forget().commit()
 
 
-def paste_fix(world, result):
-    """Run the commands of a report's warning about the rotation."""
+def reencrypt(world):
+    """Commit the first password with a new version, as `sops -d -i` and `sops -e -i` do."""
+    encrypt(world, FILE, "password: old-password\n")
+    world.forget().commit()
+
+
+def paste_fix(world, result, limit=None):
+    """Run the commands of a report's warning about the rotation, or only the first `limit` of them."""
     (fix,) = (each["fix"] for each in result.diagnostics if each["code"] == ROTATED)
-    for text in fix.split("`"):
-        if text.startswith("nyl "):
-            world.nyl(*shlex.split(text)[1:])
+    commands = [text for text in fix.split("`") if text.startswith("nyl ")]
+    for text in commands[:limit]:
+        world.nyl(*shlex.split(text)[1:])
 
 
 def deploy_by_hand(world, **options):
