@@ -19,7 +19,7 @@ from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.input_changes import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 from nyl.git.worktree.snapshots import is_snapshot_ref
-from nyl.state.model.documents import DesiredUnit
+from nyl.state.model.documents import Data, DesiredUnit
 
 
 def input_changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation | None:
@@ -40,7 +40,7 @@ def needs_new_document(
     """Return whether a unit that does not run needs `document` to replace its `recorded` desired document."""
     if recorded is None:
         return False
-    if recorded.spec != document.spec or recorded.resolved_spec != document.resolved_spec:
+    if _edits_spec(recorded.spec, document.spec) or _edits_spec(recorded.resolved_spec, document.resolved_spec):
         return True
     # `readiness` has the driver's reasons why a teardown would be incomplete.
     if recorded.readiness != document.readiness or recorded.execution_key != document.execution_key:
@@ -50,6 +50,11 @@ def needs_new_document(
         return True
     # The files of a script's `verify` or `teardown` step have changed, and are safe to use with the deployed resources.
     return step_files is not None and step_files.changes(recorded, document).is_safe_update
+
+
+def _edits_spec(recorded: Data, declared: Data) -> bool:
+    """Ignore the globs. Excluding a changed `bucket.conf` runs nothing, so the teardown must not read its new text."""
+    return {**recorded, "files": ()} != {**declared, "files": ()}
 
 
 def would_store_document(

@@ -1,7 +1,8 @@
 """Compare the files of a current Command's `verify` and `teardown` steps with those of its recorded commit.
 
 The steps use the new files, unless one of them was deleted, or `command` uses a changed file that `files` does not
-list. nyl then warns and keeps the recorded commit. After an edit of the spec, the steps always use the new files.
+list. nyl then warns and keeps the recorded commit. After an edit of another field than `files`, the steps always use
+the new files.
 
 The commits are compared directly, so this also works for the state of earlier releases.
 """

@@ -37,7 +37,17 @@ def test_merged_scripts_run_without_repeating_the_command(site):
     assert site.ran() == ["new-check", "new-down"]
 
 
+@pytest.mark.linux
+def test_a_teardown_keeps_the_deployed_files_while_the_command_waits(site):
+    site.write("bucket.conf", "shared").write("down.sh", f"echo new-down-$(cat bucket.conf) {LOG}").commit()
+    assert site.reconcile(exits=2).unit("site")["cause"] == "unsafe-rerun"
+    site.nyl("teardown", "-e", "dev", "--unit", "site")
+    assert site.ran() == ["down-old"]
+
+
 def test_a_teardown_keeps_the_files_that_describe_the_deployed_resources(site):
+    steps = {"verify": ["sh", "check.sh"], "teardown": ["sh", "down.sh"]}
+    site.write("units/site.yaml", command("site", ["sh", "up.sh"], files=["up.sh", "!bucket.conf"], **steps))
     site.write("bucket.conf", "shared").write("down.sh", f"echo new-down-$(cat bucket.conf) {LOG}").commit()
     for report in (site.plan(), site.reconcile()):
         (warning,) = report.diagnostics
