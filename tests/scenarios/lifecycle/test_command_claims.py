@@ -158,10 +158,10 @@ def test_a_rollback_stops_before_it_takes_a_resource_from_a_leaving_unit(shop):
     older = shop.git("rev-parse", "HEAD")
     deploy(claiming(remove(shop, "db"), "old", "blue", movedFrom="db"))
     deploy(claiming(claiming(shop, "old", "blue"), "db", "red"))
-    report = shop.reconcile("--source", older, "--allow-teardown", exits=3)
+    report = shop.reconcile("--source", older, "--allow-teardown", "--approve", "db", exits=3)
     assert (report.verdicts()["old"], report.verdicts()["db"], len(cloud(shop))) == ("pending-teardown", "failed", 3)
     shop.nyl("state", "forget", "-e", "dev", "--unit", "old")
-    shop.reconcile("--source", older)
+    shop.reconcile("--source", older, "--approve", "db")
 
 
 def test_a_rename_that_an_environment_has_not_reached_does_not_stop_its_rollback(shop):
