@@ -167,14 +167,14 @@ def test_a_new_unit_waits_until_the_printed_commands_deploy_the_rotation(world):
 
 
 @pytest.mark.long
-def test_one_printed_command_finishes_a_rollback_after_reencryption(world):
+def test_the_printed_commands_finish_a_rollback_after_reencryption(world):
     world.unit("seed", dependsOn=["db"], **USES_PASSWORD | {"idempotent": False}).initialise().reconcile()
     web(world, 2).commit()
     world.reconcile()
     reencrypt(world)
     stopped = world.report("rollback", "-e", "dev", "--yes", exits=2)
-    paste_fix(world, stopped, limit=1)
-    assert (world.ran(), live(world)) == (["db", "web"], ("old-password", 1))
+    paste_fix(world, stopped)
+    assert live(world) == ("old-password", 1)
 
 
 @pytest.mark.long

@@ -7,7 +7,6 @@ import pytest
 
 from tests.support.worlds.ci_clones import actions_checkout, serve_origin
 from tests.support.worlds.declarations import from_unit
-from tests.support.worlds.passwords import paste_fix
 from tests.support.worlds.previews import service, template, up
 from tests.support.worlds.sops import encrypt, set_secret
 from tests.support.worlds.world import World
@@ -141,7 +140,7 @@ def test_uncommitted_edit_is_deployed_with_a_warning(world):
     assert world.reconcile().codes == set()
 
 
-def test_the_printed_commands_reapply_the_units_that_use_the_rotated_key(world):
+def test_one_command_reapplies_the_units_that_use_the_rotated_key(world):
     world.unit("db", env=TOKEN, writes={"host": "h"}).unit("gated", env=TOKEN, approval="manual", idempotent=True)
     world.unit("migrate", env=TOKEN, dependsOn=["app"], values={"host": from_unit("db", "host")})
     world.unit("mail", env={"secrets": {"TOKEN": "other"}}).initialise().reconcile("--approve", "gated")
@@ -149,7 +148,7 @@ def test_the_printed_commands_reapply_the_units_that_use_the_rotated_key(world):
     assert named(world.plan("--detailed-exitcode", exits=0, environ={"SOPS_AGE_KEY_FILE": ""})) == [
         "app, db, gated, migrate"
     ]
-    paste_fix(world, world.reconcile())
+    assert world.report(*fix(world.reconcile(), ROTATED)).codes == set()
     assert (world.plan().codes, sorted(world.ran())) == (set(), ["app", "db", "gated", "migrate", "new-token"])
 
 
@@ -223,7 +222,7 @@ def test_rotation_costs_a_ci_job_no_request(world):
 
 def test_approval_to_reapply_a_consumer_does_not_cover_new_inputs(world):
     world.unit("db", env=TOKEN, idempotent=True, writes={"host": "host-$$"})
-    world.unit("migrate", env=TOKEN, idempotent=True, approval="manual", values={"host": from_unit("db", "host")})
+    world.unit("migrate", env=TOKEN, approval="manual", values={"host": from_unit("db", "host")})
     world.initialise().reconcile(exits=2)
     world.reconcile("--approve", "migrate")
     rotate(world.forget())

@@ -46,11 +46,11 @@ def reencrypt(world):
     world.forget().commit()
 
 
-def paste_fix(world, result, limit=None):
-    """Run the commands of a report's warning about the rotation, or only the first `limit` of them."""
+def paste_fix(world, result):
+    """Run the commands of a report's warning about the rotation."""
     (fix,) = (each["fix"] for each in result.diagnostics if each["code"] == ROTATED)
     commands = [text for text in fix.split("`") if text.startswith("nyl ")]
-    for text in commands[:limit]:
+    for text in commands:
         world.nyl(*shlex.split(text)[1:])
 
 
