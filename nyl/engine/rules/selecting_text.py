@@ -26,12 +26,12 @@ _STATEMENT_START = r"^(?:[\s@!{(-]|(?:if|elif|then|else|do)\s|[\w*][\w*|-]*(?:\(
 _MESSAGE = re.compile(
     rf"""
       {_STATEMENT_START} (?:log\w*|debug|info|warn\w*|error|die) \s (?!\s*[:?]?=)  # a shell function
-    | (?<!\$\() (?<!`) \b (?:echo|printf) \s                                    # but not `$(echo ...)`
+    | (?<!\$\() (?<![`\w-]) (?:echo|printf) \s                                  # but not `$(echo ...)`
     | \b (?:print|echo|puts|log|debug|info|warn|warning|error|std(?:out|err)\.write) \(
     """,
     re.VERBOSE,
 )
-_PIPE_TO_PROGRAM = re.compile(r"\|(?!\s*(?:tee|logger)\b)")
+_PIPE_TO_PROGRAM = re.compile(r"\|(?!\s*(?:tee|logger|grep)\b)")
 _REDIRECTION = re.compile(r">\s*([^\s>&]+)")
 _CHECK = re.compile(
     rf"""
