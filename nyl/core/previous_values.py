@@ -58,9 +58,9 @@ class _ChangedLine(Struct, frozen=True):
 
 
 def may_start_diff(line: str) -> bool:
-    """Return whether a line can begin a change. A diff removes lines before it adds any, and `sh -x` prints `+` too."""
+    """Return whether a line can begin a diff. An added line does not, because `sh -x` prints `+` too."""
     text = without_colours(line).lstrip()
-    return text.startswith(_OLD_SIGNS) or _ARROW.search(text) is not None
+    return bool(text.startswith(_OLD_SIGNS) or _HUNK_HEADING.match(text) or _ARROW.search(text))
 
 
 def counterparts(diff: str) -> set[Counterpart]:

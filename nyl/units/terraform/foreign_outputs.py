@@ -82,11 +82,14 @@ def mask_backend_outputs(workdir: Workdir, state: RemoteState) -> set[str]:
 def _secret_values(outputs: Mapping[str, Any], public_names: Set[str]) -> list[Any]:
     """Return the sensitive outputs. An object such as `{host, password}` loses the members that are public outputs."""
     public = [outputs[name] for name in public_names if name in outputs]
-    secret = []
-    for name in outputs.keys() - public_names:
-        value = outputs[name]
-        secret += [each for each in value.values() if each not in public] if isinstance(value, dict) else [value]
-    return secret
+    return [_without_members(outputs[name], public) for name in outputs.keys() - public_names]
+
+
+def _without_members(value: Any, omitted: Sequence[Any]) -> Any:
+    if not isinstance(value, dict | list):
+        return value
+    members = value.values() if isinstance(value, dict) else value
+    return [_without_members(member, omitted) for member in members if member not in omitted]
 
 
 def _read_file(workdir: Workdir, state: RemoteState) -> Mapping[str, Any]:

@@ -43,6 +43,12 @@ def test_a_drift_check_masks_the_deployed_password(bench, diff):
     assert "SMTP_HOST=old.example" in bench.text
 
 
+def test_a_moved_password_is_masked_although_the_diff_adds_it_first(bench):
+    (bench.checkout / "wanted").write_text(f"A=1\nB=2\nSMTP_PASSWORD={NEW}\n")
+    (bench.checkout / "deployed").write_text(f"SMTP_PASSWORD={OLD}\nA=1\nB=2\n")
+    assert run(bench, "verify", "diff wanted deployed || exit 2").drifted
+
+
 def test_a_long_password_is_masked_before_the_summary_is_shortened(bench):
     (bench.checkout / "deployed").write_text(f"SMTP_PASSWORD={OLD}{'x' * 400}\n")
     assert run(bench, "verify", "diff wanted deployed || exit 2").detail == "> SMTP_PASSWORD=***"

@@ -23,10 +23,11 @@ MASKED = "host=db.example.test pw=***"
 
 def foreign_state(password):
     """Another team's state. Its resource's provider is not installed."""
+    login = {"host": "db.example.test", "pw": password}
     outputs = {
         "host": {"value": "db.example.test", "type": "string"},
         "password": {"value": password, "type": "string", "sensitive": True},
-        "login": {"value": {"host": "db.example.test", "pw": password}, "type": ["map", "string"], "sensitive": True},
+        "logins": {"value": [login], "type": ["list", ["map", "string"]], "sensitive": True},
     }
     provider = 'provider["registry.example.test/acme/db"]'
     resource = {"mode": "managed", "type": "db_user", "name": "a", "provider": provider}
