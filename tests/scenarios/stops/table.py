@@ -65,6 +65,12 @@ def script_needs_approval(project: Project) -> None:
     project.unit("job", approval="manual").commit()
 
 
+def script_has_older_version(project: Project) -> None:
+    project.unit("job", arguments=["1"], forwardOnly=None).deploy().git("tag", "v1")
+    project.git("push", "-q", "--tags")
+    project.unit("job", arguments=["2"], forwardOnly=None).deploy()
+
+
 def teardown_needs_approval(project: Project) -> None:
     project.disk(approval="manual").deploy("--approve=db")
 
@@ -310,6 +316,15 @@ ROWS = (
     Row(Cause.LOCAL_RUN, replacing(unsafe=True), "", f"{RECONCILE} --local", (f"{PLAN} --local",), in_workflows=False),
     Row(Cause.LOCAL_RUN, replacing(), "safe", f"{RECONCILE} --local", (f"{PLAN} --local",), in_workflows=False),
     Row(Cause.UNSAFE_RERUN, lambda project: drifted(project, unsafe=True), workflow="nyl-reconcile"),
+    Row(
+        Cause.OLDER_SCRIPT,
+        script_has_older_version,
+        command=f"{RECONCILE} --source v1",
+        agreeing=(f"{PLAN} --source v1",),
+        in_workflows=False,
+        unit="job",
+        destroys=(),
+    ),
     Row(Cause.REPAIRED, repaired),
     Row(Cause.OUTSIDE_PLAN, changed_after_the_plan, "", f"{RECONCILE} --plan ../plan.json", ()),
     Row(

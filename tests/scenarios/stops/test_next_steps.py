@@ -71,8 +71,8 @@ def cases() -> Iterator[object]:
 
 
 def test_every_cause_has_a_row() -> None:
-    # This stop needs a keyboard, so tests/scenarios/runs/test_questions.py follows its fix.
-    assert {row.cause for row in ROWS} == set(Cause) - {Cause.UNCONFIRMED}
+    # These stops need a keyboard or SOPS. In ../runs, test_questions.py and test_sops_rotations.py follow them.
+    assert {row.cause for row in ROWS} == set(Cause) - {Cause.UNCONFIRMED, Cause.ROTATION}
 
 
 def test_the_manual_and_the_schemas_list_every_cause() -> None:
