@@ -53,12 +53,18 @@ def command(
 @click.command("resume", epilog=examples("nyl resume -e dev --unit database"))
 @optional_environment_option
 @named_units_option
+@single_option("--reason", type=text_value, default="", metavar="TEXT", help="Reason to record in the history.")
 @wait_lease_option
 @author_option
 @local_option
 @output_option
 def resume_command(
-    environment: str, units: tuple[str, ...], wait_lease: timedelta | None, author: "Identity | None", output: str
+    environment: str,
+    units: tuple[str, ...],
+    reason: str,
+    wait_lease: timedelta | None,
+    author: "Identity | None",
+    output: str,
 ) -> "Exit":
     """Remove holds from units. The next reconcile or teardown performs their pending work.
 
@@ -69,4 +75,4 @@ def resume_command(
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("resume", environment, author, wait_lease)
-    return run_state_operation(operation, lambda workspace: resume(workspace, operation, units), output)
+    return run_state_operation(operation, lambda workspace: resume(workspace, operation, units, reason), output)

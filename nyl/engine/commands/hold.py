@@ -110,13 +110,13 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
     return operate_after_import(workspace, replace(operation, wait_lease=wait), request.state_change)
 
 
-def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str]) -> Report:
+def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str], reason: str) -> Report:
     """Lift holds. Each unit continues as before its hold, or with a deletion that was waiting for the hold to end.
 
     Raises NYL-UNIT-UNKNOWN for an unrecorded unit, and the errors of `operate_after_import`.
     """
     named = named_units(operation.environment, units)
-    return operate_after_import(workspace, operation, lambda snapshot, *_: _resumption(snapshot, named))
+    return operate_after_import(workspace, operation, lambda snapshot, *_: _resumption(snapshot, named, reason))
 
 
 def _hold_request(workspace: Workspace, operation: StateOperation, units: Sequence[str], reason: str) -> _HoldRequest:
@@ -152,7 +152,7 @@ def _send(
     return Report(ReportKind.OPERATION, (section,), operation=operation.name, details=details)
 
 
-def _resumption(snapshot: StateSnapshot, units: tuple[str, ...]) -> StateChange:
+def _resumption(snapshot: StateSnapshot, units: tuple[str, ...], reason: str) -> StateChange:
     documents = {}
     for unit in units:
         before = snapshot.desired.get(unit)
@@ -161,7 +161,7 @@ def _resumption(snapshot: StateSnapshot, units: tuple[str, ...]) -> StateChange:
         after = lift_hold(before)
         if after is not before:  # A unit that is not held keeps the same object.
             documents[unit] = after
-    entries = {unit: _summary_entry("resumed", "") for unit in documents}
+    entries = {unit: _summary_entry("resumed", reason) for unit in documents}
     # A repair is a change with `nyl exec` during the hold. The unit's next execution then requires approval.
     approval_warnings = tuple(
         repair_approval_warning(snapshot.environment, unit, repair)

@@ -64,3 +64,9 @@ def test_a_failed_rollback_leads_to_the_last_complete_deployment():
     section = rewritten(incident=Incident("v1", Deployment("v0", Instant(0)), rollback=steps))
     assert section.incident.rollback[0].line == ROLLBACK.replace("v1..v2", "v0..v1")
     assert rewritten(incident=Incident("v1")).incident == Incident("v1")
+
+
+def test_another_revision_keeps_repeated_options():
+    continuation = Continuation(parse_command(f"{ROLLBACK} --approve db --approve web"))
+    restart = continuation.command(parse_command("nyl rollback -e prod --revision v1"))
+    assert (list(restart.values("revision")), list(restart.values("approve"))) == (["v1"], ["db", "web"])
