@@ -42,12 +42,15 @@ def command(
 
     If a run is in progress, it is notified, does not start the held units, and records the hold with its results.
     """
+    from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.hold import hold
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("hold", environment, author, wait_lease)
-    return run_state_operation(operation, lambda workspace: hold(workspace, operation, units, reason), output)
+    return run_state_operation(
+        operation, lambda workspace: hold(workspace, with_reviewers(workspace, operation), units, reason), output
+    )
 
 
 @click.command("resume", epilog=examples("nyl resume -e dev --unit database"))
@@ -70,9 +73,12 @@ def resume_command(
 
     This does not clear a failed or uncertain condition; use `nyl recover` for that.
     """
+    from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.hold import resume
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("resume", environment, author, wait_lease)
-    return run_state_operation(operation, lambda workspace: resume(workspace, operation, units, reason), output)
+    return run_state_operation(
+        operation, lambda workspace: resume(workspace, with_reviewers(workspace, operation), units, reason), output
+    )

@@ -7,6 +7,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.commands.state import PastTransition
 from nyl.engine.model.results import Facts, Report, Result
+from nyl.engine.rules.approvers import ApproverIdentity
 from nyl.report.facts import SHORT_ID_LENGTH, commit_title, counts_text, person, result_word, time_text
 from nyl.report.tables import table
 from nyl.report.terminal import one_line
@@ -38,7 +39,7 @@ def _terminal_table(transitions: Sequence[PastTransition], unit: str | None, fac
             (transition.source or "")[:SHORT_ID_LENGTH],
             time_text(transition.at, facts),
             person(transition.author),
-            ": ".join(filter(None, (transition.operation, _results_text(transition, unit)))),
+            ": ".join(filter(None, (transition.operation, _description(transition, unit)))),
         )
         for transition in map(_with_terminal_wording, transitions)
     ]
@@ -54,7 +55,7 @@ def _piped_table(transitions: Sequence[PastTransition], unit: str | None) -> str
             transition.author,
             (transition.source or "")[:_PIPED_ID_LENGTH],
             transition.commit[:_PIPED_ID_LENGTH],
-            _results_text(transition, unit),
+            _description(transition, unit),
         )
         for transition in transitions
     ]
@@ -84,6 +85,21 @@ def _with_terminal_wording(transition: PastTransition) -> PastTransition:
     operation = "rollback" if transition.rollback else transition.operation
     results = {unit: result_word(result) for unit, result in transition.results.items()}
     return replace(transition, operation=operation, results=results)
+
+
+def _description(transition: PastTransition, unit: str | None) -> str:
+    """Describe a transition, such as `1 executed (web); approved by NAME; Mails are empty`."""
+    parts = (_results_text(transition, unit), _approvers_text(transition), transition.reason)
+    return "; ".join(filter(None, parts))
+
+
+def _approvers_text(transition: PastTransition) -> str:
+    """Name the approvers, and mark those whom no CI system has confirmed."""
+    names = []
+    for approvers in transition.approvers:
+        mark = "" if approvers.identity == ApproverIdentity.VERIFIED else " (not verified)"
+        names += [person(name) + mark for name in approvers.by]
+    return f"approved by {', '.join(dict.fromkeys(names))}" if names else ""
 
 
 def _results_text(transition: PastTransition, unit: str | None) -> str:

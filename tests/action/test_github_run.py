@@ -475,11 +475,37 @@ def test_the_project_s_lookup_comes_before_github(project: World) -> None:
     assert server.reads == 0
 
 
-def test_a_run_that_approves_nothing_looks_up_no_approver(project: World) -> None:
+def unapproved_run(project: World, server: GitHubServer) -> World:
+    run_of(project, "push", {}, GITHUB_API_URL=server.address, GITHUB_TOKEN=TOKEN, GITHUB_REF="refs/heads/main")
+    return project
+
+
+def test_the_history_names_the_reviewer_of_a_run_a_hold_and_its_end(project: World) -> None:
     with serve_github() as server:
-        run_of(project, "push", {}, GITHUB_API_URL=server.address, GITHUB_TOKEN=TOKEN, GITHUB_REF="refs/heads/main")
-        project.reconcile()
-    assert server.requests == []
+        server.review("alice", "dev")
+        server.review("bob", "prod")
+        unapproved_run(project, server).reconcile("--reason", "Release")
+        project.nyl("hold", "-e", "dev", "--unit", "migrate", "--reason", "Outage")
+        project.nyl("resume", "-e", "dev", "--unit", "migrate", "--reason", "Fixed")
+    rows = project.nyl("history", "-e", "dev", "--limit", "3").stdout.splitlines()[1:]
+    assert [row.split("; ")[1:] for row in rows] == [
+        ["approved by alice", why] for why in ("Fixed", "Outage", "Release")
+    ]
+
+
+def test_a_wait_timer_is_no_reviewer(project: World) -> None:
+    with serve_github() as server:
+        server.review("github-actions[bot]", "dev")
+        unapproved_run(project, server).reconcile()
+    assert (server.reads, "approved" in project.message()) == (1, False)
+
+
+def test_a_failed_lookup_is_silent_if_no_unit_needs_the_approval(project: World) -> None:
+    with serve_github() as server:
+        server.fail(faults.read_only(), on="GET")
+        reported = unapproved_run(project, server).reconcile()
+    assert (reported.codes, project.ran()) == (set(), ["database", "migrate"])
+    assert "NYL-APPROVERS-UNKNOWN" not in reported.stderr
 
 
 def test_an_unreadable_review_history_gives_a_warning_and_no_approver(project: World) -> None:

@@ -109,12 +109,13 @@ def test_an_interrupted_plan_reports_it(world: World) -> None:
 @pytest.mark.parametrize(
     ("arguments", "reported"),
     [
-        (("--approved-by", "alice"), "require --approve UNIT or --approve-all"),
-        (("--approval-source", "https://ci.example/7"), "require --approve UNIT or --approve-all"),
+        (("--approval-source", "https://ci.example/7"), "requires --approved-by, --approve UNIT or --approve-all"),
         (("--approve", "db", "--approved-by", "alice,"), "has an empty name"),
     ],
 )
-def test_an_approver_requires_an_approval(known: World, arguments: tuple[str, ...], reported: str) -> None:
+def test_an_approval_source_requires_an_approver_or_an_approval(
+    known: World, arguments: tuple[str, ...], reported: str
+) -> None:
     for command in (("reconcile", "-e", "dev"), ("teardown", "-e", "dev", "--unit", "db")):
         ended = known.report(*command, *arguments, exits=1)
         assert "NYL-USAGE" in ended.codes

@@ -135,7 +135,7 @@ def run_with_reports(
     inputs: ActionInputs, files: ReportFiles, process: Surroundings, seen_lookup: "SeenLookup | None" = None
 ) -> Exit:
     """Run the command that the inputs describe. It writes its report to `files`."""
-    _export_token(inputs)
+    export_token(inputs)
     with provider_cache(inputs, process):
         return run_nyl(command_line(inputs, files, _fallback_author(inputs, process)), seen_lookup)
 
@@ -166,7 +166,7 @@ def _plan_stages(inputs: ActionInputs, directory: Path, process: Surroundings) -
     """Plan several stages before the first one starts. `plan_stages` publishes a report for each environment."""
     from nyl.cli.action.early_plans import plan_stages
 
-    _export_token(inputs)
+    export_token(inputs)
     with provider_cache(inputs, process):
         plan_stages(inputs, directory, process)
     return Exit.OK
@@ -176,7 +176,7 @@ def _select_pipelines(inputs: ActionInputs) -> Exit:
     """Choose which of the `github.pipelines` in nyl.toml this workflow run deploys, and set the step's outputs."""
     from nyl.cli.action.pipelines import run_selection
 
-    _export_token(inputs)
+    export_token(inputs)
     # Take a new snapshot, because a unit's `spec.fingerprint` command may need the exported token.
     run_selection(inputs, surroundings())
     return Exit.OK
@@ -191,7 +191,7 @@ def provider_cache(inputs: ActionInputs, process: Surroundings) -> AbstractConte
     return cached_providers(process)
 
 
-def _export_token(inputs: ActionInputs) -> None:
+def export_token(inputs: ActionInputs) -> None:
     """Export the Action's token unless the job provides one."""
     variables = os.environ  # noqa: TID251 -- the nested command reads the environment again
     if inputs.token and not (variables.get("GITHUB_TOKEN") or variables.get("GH_TOKEN")):

@@ -17,7 +17,7 @@ import sys
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from nyl.action.github_run import approver_lookup, on_trusted_checkout
+from nyl.action.github_run import on_trusted_checkout, reviewer_lookup
 from nyl.cli.shared.invocation import Finished, View, perform, present, stopping_signals
 from nyl.cli.shared.questions import confirm, is_keyboard_taken
 from nyl.cli.signals import cancelling_signals
@@ -104,7 +104,7 @@ def confirm_teardown(request: TeardownRequest, view: View) -> Exit:
 
 def _reconcile(request: ReconcileRequest, plans: HeldPlans, view: View, workspace: Workspace) -> Report:
     workspace.listener = partial(plans.forward, workspace.listener)
-    report = reconcile(workspace, request, approver_lookup(workspace, request))
+    report = reconcile(workspace, request, reviewer_lookup(workspace))
     # A question shows the subjects of commits, which `perform` adds only if stdout is a terminal.
     if not view.is_interactive and rules.find_question(report):
         return with_facts(workspace, report)

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from msgspec import Struct, field
 
-from nyl.action.github_run import approver_lookup, on_trusted_checkout, reporting_approvers, require_supported_workflow
+from nyl.action.github_run import on_trusted_checkout, reporting_approvers, require_supported_workflow, reviewer_lookup
 from nyl.cli.lazy import is_verbose
 from nyl.cli.shared.diagnosis import diagnose
 from nyl.cli.shared.local_commands import local_diagnostics, local_report
@@ -227,7 +227,7 @@ def run_units(act: Callable[[Workspace], Report], kind: ReportKind, view: View) 
 
 def run_unit_operation(act: UnitOperation[_Request], request: _Request, kind: ReportKind, view: View) -> Exit:
     """Run the request and print its report. In GitHub Actions, look up the approvers."""
-    return run_units(lambda workspace: act(workspace, request, approver_lookup(workspace, request)), kind, view)
+    return run_units(lambda workspace: act(workspace, request, reviewer_lookup(workspace)), kind, view)
 
 
 def run_plan(act: Callable[[Workspace], Report], view: View) -> Exit:

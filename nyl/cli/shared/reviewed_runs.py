@@ -13,7 +13,7 @@ A release that loses no data ends after step 1, so it needs no further plan, req
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
-from nyl.action.github_run import approver_lookup, on_trusted_checkout, reporting_approvers
+from nyl.action.github_run import on_trusted_checkout, reporting_approvers, reviewer_lookup
 from nyl.cli.shared.invocation import Finished, View, perform, present
 from nyl.cli.signals import cancelling_signals
 from nyl.core.exits import Exit
@@ -57,7 +57,7 @@ def _perform_pass(request: ReconcileRequest, seen: SeenPlans, view: View, cancel
 
 
 def _reconcile(request: ReconcileRequest, seen: SeenPlans, workspace: Workspace) -> Report:
-    return reconcile(workspace, request, approver_lookup(workspace, request), seen_losses=seen)
+    return reconcile(workspace, request, reviewer_lookup(workspace), seen_losses=seen)
 
 
 def _newly_stopped(report: Report, seen: SeenPlans) -> dict[str, list[UnitReport]]:

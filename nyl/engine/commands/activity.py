@@ -6,11 +6,9 @@ The holds come from each environment's state. The runs come from its transition 
     units:
       db: {result: executed, attestations: {smoke: fail}}
       app: {finding: clean}                             # `nyl verify` writes a finding instead of a result
-    approvals:
-      db: {by: [NAME], identity: verified, url: URL}
-    requested: {by: [NAME], reason: TEXT}               # who started an operation, such as a promotion
-    reapplied: {units: [db], reason: TEXT}              # from --reapply
     attestation: {name: smoke, result: pass}            # from `nyl attest`
+
+`audit_records.py` reads the approvers and the reason.
 """
 
 from collections import Counter, defaultdict
@@ -20,8 +18,8 @@ from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.structs import replace
-from nyl.engine.model.activity import Activity, Approvers, RecentRun
+from nyl.engine.commands.audit_records import as_mapping, recorded_approvers, recorded_reason
+from nyl.engine.model.activity import Activity, RecentRun
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.states import ReadState
 from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT
@@ -91,7 +89,7 @@ def _run(environment: str, commit: TransitionCommit) -> RecentRun:
     summary = commit.record.summary
     trailers = commit.record.trailers
     operation = trailers.get(OPERATION, "")
-    units = {name: _mapping(unit) for name, unit in commit.record.units.items()}
+    units = {name: as_mapping(unit) for name, unit in commit.record.units.items()}
     failures = tuple(f"{name}/{failure}" for name, unit in units.items() for failure in _failed_attestations(unit))
     return RecentRun(
         environment=environment,
@@ -100,21 +98,12 @@ def _run(environment: str, commit: TransitionCommit) -> RecentRun:
         author=commit.author,
         source=trailers.get(SOURCE_COMMIT) or str(summary.get("sourceCommit", "")),
         runner=trailers.get(RUNNER, ""),
-        reason=_reason(operation, summary, units.values()),
+        reason=recorded_reason(summary),
         results=_result_counts(summary, units.values()),
-        approvers=_grouped_approvers(summary),
+        approvers=recorded_approvers(summary),
         waived=commit.record.waived,
         failed_attestations=failures,
     )
-
-
-def _reason(operation: str, summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]]) -> str:
-    """Return the first reason that a person gave, wherever the operation has stored it."""
-    entries = [summary, _mapping(summary.get("requested")), _mapping(summary.get("reapplied"))]
-    # In other operations, a unit's reason can quote tool output. The page omits that, because it may be public.
-    if operation in ("hold", "resume"):
-        entries += units
-    return next((str(entry["reason"]) for entry in entries if entry.get("reason")), "")
 
 
 def _result_counts(summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]]) -> Counter[str]:
@@ -123,7 +112,7 @@ def _result_counts(summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]
     A unit that succeeded but has a failed attestation, like `db` in the example above, counts as `failing`.
     """
     entries = [{"result": "failing"} if _succeeded(unit) and _failed_attestations(unit) else unit for unit in units]
-    entries.append(_mapping(summary.get("attestation")))
+    entries.append(as_mapping(summary.get("attestation")))
     return Counter(str(entry[key]) for entry in entries for key in ("result", "finding") if key in entry)
 
 
@@ -133,28 +122,4 @@ def _succeeded(unit: Mapping[str, Any]) -> bool:
 
 
 def _failed_attestations(unit: Mapping[str, Any]) -> list[str]:
-    return [name for name, result in _mapping(unit.get("attestations")).items() if result == "fail"]
-
-
-def _mapping(value: object) -> Mapping[str, Any]:
-    """Treat a malformed summary entry as empty, because commit messages have no schema."""
-    return value if isinstance(value, dict) else {}
-
-
-def _grouped_approvers(summary: Mapping[str, Any]) -> tuple[Approvers, ...]:
-    """Group the approved units by their approvers. The operation's requester is listed too, without units."""
-    # Each key is an `Approvers` whose `units` are still empty.
-    approved_units = defaultdict[Approvers, list[str]](list)
-    if "identity" in (requested := _mapping(summary.get("requested"))):
-        approved_units[_read_approvers(requested)] = []
-    for unit, approval in _mapping(summary.get("approvals")).items():
-        approved_units[_read_approvers(_mapping(approval))].append(unit)
-    return tuple(replace(people, units=tuple(units)) for people, units in approved_units.items())
-
-
-def _read_approvers(record: Mapping[str, Any]) -> Approvers:
-    """Read an approval or a request. `by` has the names, and `identity` is how they were found, such as `verified`."""
-    by = record.get("by") or []
-    names = tuple(map(str, by if isinstance(by, list) else [by]))
-    source = str(record.get("url") or record.get("source") or "")
-    return Approvers(by=names, identity=str(record.get("identity") or ""), source=source)
+    return [name for name, result in as_mapping(unit.get("attestations")).items() if result == "fail"]

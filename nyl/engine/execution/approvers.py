@@ -27,7 +27,14 @@ from nyl.engine.model.requests import ApprovalChoice
 from nyl.engine.prepare.runners import ci_run
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.approvals import Approvals
-from nyl.engine.rules.approvers import Approver, ApproverIdentity, ApproverLookup, ApproverQuery, ApproverSources
+from nyl.engine.rules.approvers import (
+    Approver,
+    ApproverIdentity,
+    ApproverLookup,
+    ApproverQuery,
+    ApproverSources,
+    asserted_approver,
+)
 from nyl.git.config import Identity
 
 _LOOKUP_TIMEOUT_SECONDS = 30.0
@@ -37,6 +44,7 @@ _LOOKUP_GRACE_SECONDS = 2.0
 _LOOKUP_FIELDS = ("by", "source", "url")
 _MAX_OUTPUT_BYTES = 64 * 1024
 _MAX_FIELD_LENGTH = 1000
+_NO_CHOICE = ApprovalChoice()
 
 Programs = Callable[[Mapping[str, str]], Callable[[Sequence[str], float], bytes]]
 """`programs(variables)(argv, seconds)` runs a program with more environment variables, and returns its stdout."""
@@ -49,7 +57,7 @@ def find_approvers(
     approvals: Mapping[str, Approvals],
     lookup: ApproverLookup | None,
 ) -> dict[str, Approver]:
-    """Return the approver of each environment that has approvals.
+    """Return the approver of each environment that has approvals, and the known reviewers of the others.
 
     `choice` has the options such as --approved-by, and `lookup` is the CI system's lookup.
     Call this before acquiring any lease: lookups can be slow, and NYL-APPROVAL-INVALID stops the whole invocation.
@@ -60,10 +68,28 @@ def find_approvers(
         if approved.any:
             query = ApproverQuery(environment, units=tuple(sorted(approved.digests)), digests=approved.digests)
             found[environment] = _identify_approver(workspace, sources, query)
+        elif reviewers := find_reviewers(workspace, environment, lookup, choice):
+            found[environment] = reviewers
     for environment, approver in found.items():
         if approver.identity is ApproverIdentity.UNVERIFIED:
             workspace.listener(_no_reviewer_warning(environment, approver))
     return found
+
+
+def find_reviewers(
+    workspace: Workspace, environment: str, lookup: ApproverLookup | None, choice: ApprovalChoice = _NO_CHOICE
+) -> Approver | None:
+    """Return who approved a job in which no unit needs an approval, if --approved-by or the CI system names anyone.
+
+    This never warns, because such a job may lack the permission for the lookup. The project's lookup is not run, as its
+    failure would stop the command.
+    """
+    if choice.by:
+        return asserted_approver(choice.by, choice.source, ci_run(workspace.environ))
+    if lookup is None or workspace.is_local:
+        return None
+    approver = lookup(ApproverQuery(environment, units=(), digests={}, is_optional=True))
+    return approver if approver is not None and approver.is_reviewer else None
 
 
 def find_requester(

@@ -1,26 +1,28 @@
 """Summarize a run's approvals, forced units and drift repairs for the audit record in its transition commit.
 
 After `nyl reconcile --approve db`, for example, `approvals` has an entry for `db` that says who approved it.
+`approved` names the reviewers of the whole job, even if no unit needed an approval.
 """
 
 from collections.abc import Mapping
 
 from nyl.engine.execution.agenda import Ended
 from nyl.engine.execution.records import RunFacts
+from nyl.engine.rules.approvers import approved_entry
 from nyl.engine.rules.decision import Decision
 from nyl.state.model.documents import Data
 from nyl.units.outcomes import Removed, Succeeded
 
 
 def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mapping[str, Data]) -> dict[str, object]:
-    """Return a commit summary's non-empty `driftRepaired`, `reapplied` and `approvals` entries.
+    """Return a commit summary's non-empty `approved`, `driftRepaired`, `reapplied` and `approvals` entries.
 
     `ended` has this run's results, and `inherited` the approvals imported from dead runs. Both are keyed by unit.
     """
     reapplied = [name for name, result in sorted(ended.items()) if result.started.decision.forced]
     from_this_run = {name: record for name, result in ended.items() if (record := used_approval(facts, result))}
     approvals = dict(sorted({**inherited, **from_this_run}.items()))
-    details: dict[str, object] = {}
+    details: dict[str, object] = dict(approved_entry(facts.approver))
     if repaired := drift_repaired(ended):
         details["driftRepaired"] = list(repaired)
     if reapplied:

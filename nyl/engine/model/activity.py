@@ -9,12 +9,14 @@ from nyl.state.model.documents import Hold
 
 
 class Approvers(Struct, frozen=True):
-    """The people who approved `units`, or who requested an operation if `units` is empty."""
+    """The people who approved `units`, or the whole operation if `units` is empty."""
 
     by: tuple[str, ...]
     identity: str
     source: str
     units: tuple[str, ...] = ()
+    is_requester: bool = False
+    """Whether they only started the operation, and no reviewer is known."""
 
 
 class RecentRun(Struct, frozen=True):

@@ -35,6 +35,8 @@ class ApproverQuery(Struct, frozen=True):
     """The units given with --approve, excluding those covered only by --approve-all."""
     digests: Mapping[str, str | None]
     """Unit -> the reviewed change's digest, if one was given."""
+    is_optional: bool = False
+    """Whether no unit needs the approval, so that a lookup does not warn if it fails."""
 
 
 class Approver(Struct, frozen=True):
@@ -48,6 +50,11 @@ class Approver(Struct, frozen=True):
     command: tuple[str, ...] = ()
     """That lookup's program and arguments."""
 
+    @property
+    def is_reviewer(self) -> bool:
+        """Whether a lookup or --approved-by named these people. Otherwise, they only started the command."""
+        return bool(self.by) and self.identity in (ApproverIdentity.VERIFIED, ApproverIdentity.ASSERTED)
+
     def record(self, digest: str | None) -> Data:
         """Return the audit record for receipts and transitions. An approval with a digest counts as reviewed."""
         looked_up = {"url": self.url, "command": list(self.command)}
@@ -59,6 +66,19 @@ class Approver(Struct, frozen=True):
             "reviewed": digest is not None,
             **{name: value for name, value in looked_up.items() if value},
         }
+
+
+def asserted_approver(by: tuple[str, ...], source: str | None, ci_run: str | None) -> Approver:
+    """Return the approver that --approved-by and --approval-source specify."""
+    return Approver(by, source or ci_run or "local", ApproverIdentity.ASSERTED)
+
+
+def approved_entry(approver: Approver | None) -> Data:
+    """Return the `approved` entry of a commit's summary, which names the job's reviewers, or {} if it has none."""
+    if approver is None or not approver.is_reviewer:
+        return {}
+    source = approver.url or approver.source
+    return {"approved": {"by": list(approver.by), "source": source, "identity": approver.identity.value}}
 
 
 class ApproverLookup(Protocol):
@@ -93,8 +113,7 @@ class ApproverSources(Struct, frozen=True):
     def __call__(self, question: ApproverQuery) -> Approver:
         """Identify one environment's approvers. Lookup errors propagate."""
         if self._asserted:
-            source = self.asserted_source or self.ci_run or "local"
-            return Approver(self.asserted_by, source, ApproverIdentity.ASSERTED)
+            return asserted_approver(self.asserted_by, self.asserted_source, self.ci_run)
         if self.ci_run is None:
             return Approver((str(self.user),), "local", ApproverIdentity.LOCAL)
         for lookup in self.lookups:

@@ -20,6 +20,7 @@ from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.runners import runner_name
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.rules.approvers import Approver, approved_entry
 from nyl.engine.rules.repeat_commands import continuing_command, finish_rollback_command
 from nyl.engine.run.commit_messages import format_headline
 from nyl.engine.run.transaction import Transaction, decide_and_write
@@ -39,6 +40,8 @@ class StateOperation(Struct, frozen=True):
     environment: str
     author: Identity | None = None
     wait_lease: timedelta | None = None
+    reviewers: Approver | None = None
+    """The people who approved the operation's CI job."""
 
 
 class Actor(Struct, frozen=True):
@@ -165,11 +168,12 @@ def _written_commits(landed: Landed) -> dict[str, str]:
 def with_commit_message(
     workspace: Workspace, operation: StateOperation, change: StateChange, actor: Actor
 ) -> Transition:
-    """Return a change's transition with its headline and trailers."""
+    """Return a change's transition with its headline, reviewers and trailers."""
     command_name = operation.name.replace("state-", "state ", 1)  # `state-move` is typed as `nyl state move`.
     subject = format_headline(command_name, operation.environment, change.headline_note)
     all_trailers = {**trailers_of(workspace, operation, actor), **change.transition.trailers}
-    return replace(change.transition, headline=subject, trailers=all_trailers)
+    summary = {**change.transition.summary, **approved_entry(operation.reviewers)}
+    return replace(change.transition, headline=subject, summary=summary, trailers=all_trailers)
 
 
 def trailers_of(workspace: Workspace, operation: StateOperation, actor: Actor) -> dict[str, str]:

@@ -1,7 +1,8 @@
-"""Transition commits: driftRepaired, reapplied and approvals, each only when it is not empty."""
+"""Transition commits: approved, driftRepaired, reapplied and approvals, each only when it is not empty."""
 
 from typing import Any
 
+from nyl.core.structs import replace
 from nyl.engine.execution.agenda import AnyOutcome, Ended, Started
 from nyl.engine.execution.audit import audit_details, drift_repaired
 from nyl.engine.execution.records import RunFacts
@@ -11,7 +12,7 @@ from nyl.engine.rules.permissions import Consent
 from nyl.units.outcomes import Succeeded
 from tests.engine.builders import BREAKS, DESIRED, KEY, NOW, RUN, S, check, desired, unit
 
-ALICE = Approver(("alice",), "https://ci/7", ApproverIdentity.ASSERTED)
+ALICE = Approver(("alice",), "https://ci/7", ApproverIdentity.LOCAL)
 FACTS = RunFacts("dev", RUN, S, S, DESIRED, approver=ALICE, reapply={"by": "alice", "reason": "rotate"})
 UNITS = check(unit("a"), unit("b"))
 
@@ -25,6 +26,12 @@ def ended(name: str, outcome: AnyOutcome | None = None, **decision: Any) -> dict
 
 def test_an_ordinary_run_has_no_audit_entries() -> None:
     assert audit_details(FACTS, ended("a"), {}) == {}
+
+
+def test_the_reviewers_of_a_job_are_recorded_although_no_unit_needed_them() -> None:
+    reviewed = replace(FACTS, approver=replace(ALICE, identity=ApproverIdentity.VERIFIED))
+    approved = {"by": ["alice"], "source": "https://ci/7", "identity": "verified"}
+    assert audit_details(reviewed, ended("a"), {}) == {"approved": approved}
 
 
 def test_repaired_units_are_those_that_ran_well_because_they_drifted() -> None:
@@ -43,6 +50,6 @@ def test_forced_and_approved_units_are_reported_however_they_ended() -> None:
     assert reported == {
         "reapplied": {"units": ["a"], "by": "alice", "reason": "rotate"},
         "approvals": {
-            "a": {"by": ["alice"], "source": "https://ci/7", "identity": "asserted", "digest": KEY, "reviewed": True}
+            "a": {"by": ["alice"], "source": "https://ci/7", "identity": "local", "digest": KEY, "reviewed": True}
         },
     }

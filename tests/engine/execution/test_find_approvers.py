@@ -16,8 +16,8 @@ PROJECT_LOOKUP = f"[approval]\nlookup = ['echo', '{ANSWER}']\n"
 CI = {"CI": "true"}
 
 
-def ci_lookup(_):
-    return Approver(("bob",), "review", ApproverIdentity.VERIFIED)
+def ci_lookup(question):
+    return Approver(("bob",), "review", ApproverIdentity.VERIFIED) if question.environment == "dev" else None
 
 
 @table(
@@ -30,7 +30,7 @@ def ci_lookup(_):
         "the project's lookup comes first": (PROJECT_LOOKUP, CI, ci_lookup, ("alice",), False, True),
     },
 )
-def test_only_an_environment_with_approvals_has_an_approver(alone, config, variables, lookup, by, warns, asks):
+def test_an_environment_with_approvals_has_an_approver(alone, config, variables, lookup, by, warns, asks):
     alone.write("nyl.toml", config).environ.update(variables)
     events = []
     approvals = {"dev": Approvals(everything=True), "prod": Approvals()}
@@ -41,3 +41,24 @@ def test_only_an_environment_with_approvals_has_an_approver(alone, config, varia
     assert {name: approver.by for name, approver in found.items()} == {"dev": by}
     assert any(isinstance(event, Diagnostic) for event in events) is warns
     assert any(not isinstance(event, Diagnostic) for event in events) is asks
+
+
+@table(
+    "named, lookup, by",
+    {
+        "a reviewer": ((), ci_lookup, [("bob",)]),
+        "--approved-by comes first": (("eve",), ci_lookup, [("eve",)]),
+        "whoever started the job": ((), lambda _: Approver(("bob",), "run", ApproverIdentity.UNVERIFIED), []),
+        "the project's lookup is not run": ((), None, []),
+    },
+)
+def test_an_environment_without_approvals_has_only_reviewers(alone, named, lookup, by):
+    alone.write("nyl.toml", PROJECT_LOOKUP).environ.update(CI)
+    events = []
+    user = Identity("Dev", "dev@example.com")
+
+    found = find_approvers(
+        workspace(alone, events=events), user, ApprovalChoice(by=named), {"dev": Approvals()}, lookup
+    )
+
+    assert ([approver.by for approver in found.values()], events) == (by, [])

@@ -1,4 +1,4 @@
-"""The reviewer of a merge, a promotion or the operation `deploy` sees the commits before the gate."""
+"""The reviewer of a merge, a promotion or the operation `deploy` sees the commits before the gate, and is recorded."""
 
 import re
 
@@ -54,3 +54,19 @@ def test_a_deletion_stays_above_the_pull_requests_of_a_promotion(world, github):
     assert summary.count("Adds 30 commits") == 2
     visible = re.sub("(?s)<details>.*?</details>", "", summary)
     assert visible.index("[!CAUTION]") < visible.index("`db`") < visible.index("Adds 30 commits")
+
+
+@pytest.mark.long
+def test_the_history_names_the_reviewer_of_a_merge_a_hold_and_its_end(world, github):
+    world.environment("production").unit("app").nyl("init", "--github")
+    world.initialise("production").reconcile("-e", "production")
+    world.unit("app", script="true").commit(push=False)
+
+    assert github.merge(), github.log
+    for operation in ("hold", "resume"):
+        form = {"operation": operation, "environment": "production", "unit": "app", "reason": f"Why {operation}"}
+        assert github.dispatch("nyl-operate", **form), github.log
+
+    transitions = world.report("history", "-e", "production", "--limit", "3").json["details"]["transitions"]
+    assert [each.get("reason") for each in transitions] == ["Why resume", "Why hold", None]
+    assert [each["approvers"][0]["identity"] for each in transitions] == ["verified"] * 3

@@ -141,7 +141,7 @@ def test_a_merge_deploys_the_losses_that_it_showed_in_passes_with_one_report(wor
 
 
 @long
-def test_a_routine_release_gains_no_plan_request_or_run(world, start):
+def test_a_routine_release_gains_no_plan_or_run_and_only_asks_for_its_reviewers(world, start):
     module(world, "task", TASK % 1)
     github = start(workflow())
     planned, state = world.tmp / "planned", world.refs()["refs/heads/nyl/dev/observed"]
@@ -150,7 +150,7 @@ def test_a_routine_release_gains_no_plan_request_or_run(world, start):
     assert github.merge(), github.log
 
     assert (github.log.count("Plan: 1 to add, 0 to change, 1 to destroy"), planned.exists()) == (1, False)
-    assert github.api.requests == []
+    assert [request.rpartition("/")[2] for request in github.api.requests] == ["approvals"]
     assert world.git("rev-parse", "nyl/dev/observed^", cwd=world.origin) == state
 
 
