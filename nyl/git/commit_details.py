@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 from msgspec import Struct
 
 from nyl.git.repository import Repository
+from nyl.git.shallow import stored_parents
 
 _REGULAR_MODE_PREFIX = b"100"
 """Matches the modes 100644 and 100755, but not those of symlinks and submodules."""
@@ -103,22 +104,36 @@ def changed_blobs(
 
     Only paths that end in one of the `suffixes` count. The result is keyed by each pair's first commit.
     """
+    changes: dict[str, list[tuple[str, str]]] = {}
+    for commit, files in _changed_files(repository, pairs).items():
+        blobs = changes[commit] = []
+        for path, entry in files.items():
+            if path.endswith(suffixes):
+                old_mode, new_mode, old_oid, new_oid, _status = entry.split()
+                versions = ((old_mode, old_oid), (new_mode, new_oid))
+                blobs += [(path, oid.decode()) for mode, oid in versions if mode.startswith(_REGULAR_MODE_PREFIX)]
+    return changes
+
+
+def changed_paths(repository: Repository, commits: Collection[str]) -> dict[str, list[str]]:
+    """Return the paths in which each commit differs from its first parent. Skip missing commits and root commits."""
+    pairs = [(commit, parents[0]) for commit, parents in stored_parents(repository, commits).items() if parents]
+    return {commit: list(files) for commit, files in _changed_files(repository, pairs).items()}
+
+
+def _changed_files(repository: Repository, pairs: Sequence[tuple[str, str]]) -> dict[str, dict[str, bytes]]:
+    """By each pair's first commit, map the changed paths to entries such as `100644 100644 OLD_ID NEW_ID M`."""
     lines = "".join(f"{commit} {other}\n" for commit, other in pairs).encode()
     output = repository.checked("diff-tree", "--stdin", "-r", "-z", "--raw", "--no-renames", "--always", stdin=lines)
-    changes: dict[str, list[tuple[str, str]]] = {}
+    changes: dict[str, dict[str, bytes]] = {}
     fields = iter(output.split(b"\0")[:-1])
-    blobs = list[tuple[str, str]]()
-    # Each pair's first commit is followed by two fields per file: `:100644 100644 OLD_ID NEW_ID M`, and the path.
+    files = dict[str, bytes]()
+    # Each pair's first commit is followed by two fields per file: the entry, which starts with a colon, and the path.
     for field in fields:
-        if not field.startswith(b":"):
-            blobs = []
-            changes[field.decode()] = blobs
-            continue
-        path = os.fsdecode(next(fields))
-        if path.endswith(suffixes):
-            old_mode, new_mode, old_oid, new_oid, _status = field[1:].split()
-            versions = ((old_mode, old_oid), (new_mode, new_oid))
-            blobs += [(path, oid.decode()) for mode, oid in versions if mode.startswith(_REGULAR_MODE_PREFIX)]
+        if field.startswith(b":"):
+            files[os.fsdecode(next(fields))] = field[1:]
+        else:
+            files = changes[field.decode()] = {}
     return changes
 
 

@@ -39,16 +39,17 @@ def commit_lists(shipment: Shipment) -> Iterator[CommitList]:
         lines = [f"{sign} {_short(each.commit)} {one_line(each.title)}".rstrip() for each in commits[:_MAX_COMMITS]]
         if len(commits) > _MAX_COMMITS:
             lines.append(f"  and {len(commits) - _MAX_COMMITS} more: git log {base[:12]}..{tip[:12]}")
-        scope = f" in the values of {shipment.values_path}" if shipment.values_path else ""
-        yield CommitList(f"{verb} {counted(len(commits), 'commit')}{scope} ({_span(shipment)})", lines, base, tip)
+        yield CommitList(
+            f"{verb} {counted(len(commits), 'commit')}{_scope(shipment)} ({_span(shipment)})", lines, base, tip
+        )
 
 
 def shipment_notes(shipment: Shipment) -> Iterator[str]:
     """Yield a sentence for each limit of the lists."""
     if shipment.commits is None:
         yield f"Cannot list the commits from {_span(shipment)}, because their history is unavailable."
-    if shipment.values_path:
-        yield f"{shipment.values_path} promotes only values, so its list starts at its previous promotion."
+    if shipment.omitted:
+        yield f"Not listed: {counted(shipment.omitted, 'commit')} without changes to these units."
     if shipment.lagging:
         units = enumerated(shipment.lagging, _MAX_UNITS)
         commit = _short(shipment.old_commit)
@@ -68,6 +69,12 @@ def shipments_text(section: EnvironmentReport) -> str:
         for note in shipment_notes(shipment):
             lines += wrapped(note)
     return "".join(f"{line}\n" for line in lines)
+
+
+def _scope(shipment: Shipment) -> str:
+    if shipment.values_path:
+        return f" in the values of {shipment.values_path}"
+    return f" in {shipment.unit}" if shipment.unit else ""
 
 
 def _span(shipment: Shipment) -> str:

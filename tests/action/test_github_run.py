@@ -484,7 +484,7 @@ def test_the_history_names_the_reviewer_of_a_run_a_hold_and_its_end(project: Wor
     with serve_github() as server:
         server.review("alice", "dev")
         server.review("bob", "prod")
-        unapproved_run(project, server).reconcile("--reason", "Release")
+        unapproved_run(project, server).reconcile("--unit", "database", "--reapply", "--reason", "Release")
         project.nyl("hold", "-e", "dev", "--unit", "migrate", "--reason", "Outage")
         project.nyl("resume", "-e", "dev", "--unit", "migrate", "--reason", "Fixed")
     rows = project.nyl("history", "-e", "dev", "--limit", "3").stdout.splitlines()[1:]

@@ -107,11 +107,12 @@ def test_publish_and_reset_of_nothing_do_nothing(known: World) -> None:
     assert known.git("for-each-ref", "refs/nyl-dropped") == ""
 
 
-def test_history_has_the_approver_and_reason_of_a_reapplied_unit_that_changed_anyway(reconciled: World) -> None:
-    reconciled.environment(values={"size": "large"}).commit()
-    reconciled.reconcile("--unit", "database", "--reapply", "--reason", "Resize", "--approved-by", "eve")
-    assert "; approved by eve (not verified); Resize\n" in reconciled.nyl("history", "-e", "dev").stdout
-    latest = reconciled.report("history", "-e", "dev").json["details"]["transitions"][0]
+def test_history_has_the_approver_and_reason_of_a_reapplied_unit_that_changed_anyway(world: World) -> None:
+    world.pair().initialise().reconcile()
+    world.environment(values={"size": "large"}).commit()
+    world.reconcile("--unit", "database", "--reapply", "--reason", "Resize", "--approved-by", "eve")
+    assert "; approved by eve (not verified); Resize\n" in world.nyl("history", "-e", "dev").stdout
+    latest = world.report("history", "-e", "dev").json["details"]["transitions"][0]
     assert [(each["by"], each["identity"]) for each in latest["approvers"]] == [(["eve"], "asserted")]
     assert latest["reason"] == "Resize"
-    assert f"Nyl-Runner: {latest['runner']}" in reconciled.message()
+    assert f"Nyl-Runner: {latest['runner']}" in world.message()

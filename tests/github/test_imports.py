@@ -4,6 +4,7 @@ from pathlib import Path
 import pytest
 
 from tests.github.events import pull_request, variables
+from tests.support.servers.github_server import serve_github
 from tests.support.worlds.world import World
 
 
@@ -24,4 +25,5 @@ def test_a_unit_gets_no_token_of_the_run(tmp_path: Path) -> None:
     world = World(tmp_path).environment(allowUnprotectedSource=True)
     world.unit("database", script='env > "$TMPDIR/seen"; ! grep -q -e TOKEN -e ghs_ "$TMPDIR/seen"').initialise()
     world.environ |= variables("push", GITHUB_EVENT_PATH="", GITHUB_TOKEN="ghs_0123456789", GH_TOKEN="ghs_9876543210")
-    assert world.reconcile().verdicts() == {"database": "executed"}
+    with serve_github() as server:
+        assert world.reconcile(environ={"GITHUB_API_URL": server.address}).verdicts() == {"database": "executed"}

@@ -33,11 +33,11 @@ def commit_fetch(result: GitResult) -> CommitFetch | None:
     return None if _CONNECTION_FAILED.search(result.stderr) else CommitFetch.REJECTED
 
 
-def treeless(fetch: NetworkCommand, remote: str) -> NetworkCommand:
-    """Return a fetch from a named remote that asks only for commits. A server without filters sends the files too."""
+def with_filter(fetch: NetworkCommand, remote: str, object_filter: str) -> NetworkCommand:
+    """Add a filter such as `tree:0` to a fetch from a named remote. A server without filters sends the files too."""
     # With these settings, Git does not store the filter in the repository's configuration.
-    settings = ((f"remote.{remote}.promisor", "true"), (f"remote.{remote}.partialCloneFilter", "tree:0"))
-    command = (fetch.command[0], "--filter=tree:0", *fetch.command[1:])
+    settings = ((f"remote.{remote}.promisor", "true"), (f"remote.{remote}.partialCloneFilter", object_filter))
+    command = (fetch.command[0], f"--filter={object_filter}", *fetch.command[1:])
     return replace(fetch, command=command, settings=(*fetch.settings, *settings))
 
 

@@ -14,6 +14,7 @@ parents Git treats as absent.
     fetch_commits     IDs         the commits, to a given depth     returns False without a retry
     request_commits   IDs         the commits, to a given depth     returns MISSING or REJECTED, or retries and raises
     request_graph     IDs         only the commits' ancestry        returns MISSING or REJECTED, or retries and raises
+    request_paths     IDs         nothing                           returns None, or retries and raises
 """
 
 import hashlib
@@ -30,11 +31,12 @@ from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.core.system import file_lock
+from nyl.git.commit_details import changed_paths
 from nyl.git.graph import read_nodes, record_nodes
 from nyl.git.local_refs import list_refs, parse_refs
 from nyl.git.process import GitResult
 from nyl.git.refs import check_url, is_local, without_credentials
-from nyl.git.remote.commit_requests import bans_filter, commit_fetch, scratch_repository, treeless
+from nyl.git.remote.commit_requests import bans_filter, commit_fetch, scratch_repository, with_filter
 from nyl.git.remote.namespaces import COMMITS, FETCHED, locked_namespace
 from nyl.git.remote.network import (
     NetworkCommand,
@@ -260,6 +262,23 @@ class Remote:
 
         The commits are fetched into a temporary repository, without their files if the server allows that.
         """
+        with self._fetch_into_scratch(oids, depth, "tree:0") as (outcome, scratch):
+            if outcome is CommitFetch.FETCHED:
+                record_nodes(self._repository, read_nodes(scratch, oids))
+            return outcome
+
+    def request_paths(self, oids: Collection[str]) -> dict[str, list[str]] | None:
+        """Return the `changed_paths` of commits that a shallow clone may lack, or None if the remote sends none.
+
+        Like `request_graph`, this uses a temporary repository. It receives the commits' trees, but not their files.
+        """
+        with self._fetch_into_scratch(oids, 2, "blob:none") as (outcome, scratch):  # The depth includes the parents.
+            return changed_paths(scratch, oids) if outcome is CommitFetch.FETCHED else None
+
+    @contextmanager
+    def _fetch_into_scratch(
+        self, oids: Collection[str], depth: int, object_filter: str
+    ) -> Iterator[tuple[CommitFetch, Repository]]:
         repository = self._repository
         command = ("fetch", *FETCH_OPTIONS, f"--depth={depth}", "--stdin")
         with_files = replace(
@@ -270,12 +289,10 @@ class Remote:
         )
         try:
             with self._lock_namespace(()), scratch_repository(repository) as scratch:
-                outcome, result = self._request(scratch, treeless(with_files, _ALIAS))
+                outcome, result = self._request(scratch, with_filter(with_files, _ALIAS, object_filter))
                 if bans_filter(result):  # The server rejects a request for commits without their files.
                     outcome, _ = self._request(scratch, with_files)
-                if outcome is CommitFetch.FETCHED:
-                    record_nodes(repository, read_nodes(scratch, oids))
-                return outcome
+                yield outcome, scratch
         except OSError as error:
             raise fetch_error(repository, self.description, GitResult(1, b"", str(error))) from error
 

@@ -8,6 +8,7 @@ from tests.support.worlds import pipeline
 from tests.support.worlds.ci_clones import actions_checkout, serve_origin
 from tests.support.worlds.copies import copied
 from tests.support.worlds.pipeline import PATH, release
+from tests.support.worlds.world import World
 
 pytestmark = pytest.mark.long
 
@@ -48,7 +49,7 @@ def test_leaving_a_hotfix_adds_and_removes_commits(deployed):
     assert listed(deployed, "promote", PATH, "--dry-run") == ["- Hotfix", "+ v2"]
 
 
-def test_a_path_with_only_values_starts_at_its_previous_record(deployed):
+def test_a_path_with_only_values_has_a_list_of_its_own(deployed):
     deployed.environment("staging", unitSelector={"matchLabels": {"in": "staging"}}).commit("Follow main")
     assert listed(deployed, "promote", PATH, "--dry-run") == ["+ v2"]
     output = deployed.nyl("plan", *STAGING, "--promote", PATH).stdout
@@ -61,10 +62,15 @@ def test_values_from_the_same_commits_as_the_source_are_listed_once(deployed):
     assert listed(deployed, "plan", *STAGING, "--promote", PATH) == ["+ v3", "+ v2"]
 
 
-def test_a_promotion_needs_no_network_operation_for_its_list(deployed):
+def test_a_shallow_clone_filters_a_list_with_one_more_fetch(deployed):
+    deployed.write("README.md", "Shop").commit("Describe the shop")
+    release(deployed, "v3")
     with serve_origin(deployed) as server:
-        assert listed(deployed, "promote", PATH, "--dry-run", cwd=actions_checkout(deployed, server)) == ["+ v2"]
-        assert server.round_trips() <= 3, "as with nyl 0.5.0"
+        assert listed(deployed, "promote", PATH, "--dry-run", cwd=actions_checkout(deployed, server)) == [
+            "+ v3",
+            "+ v2",
+        ]
+        assert server.round_trips() <= 4
 
 
 def test_an_ordinary_plan_a_pull_request_and_a_plan_without_changes_list_nothing(reconciled):
@@ -72,7 +78,7 @@ def test_an_ordinary_plan_a_pull_request_and_a_plan_without_changes_list_nothing
     reconciled.commit("Change nothing")
     assert listed(reconciled, "plan", "-e", "dev", "--source", "HEAD") == []
     reconciled.unit("web").commit("Add web")
-    assert listed(reconciled, "plan", "-e", "dev", markdown) == ["+ Add web", "+ Change nothing"]
+    assert listed(reconciled, "plan", "-e", "dev", markdown) == ["+ Add web"]
     for options in ((), ("--base", "main", markdown)):
         assert listed(reconciled, "plan", "-e", "dev", *options) == []
 
@@ -107,4 +113,86 @@ def test_the_units_that_the_last_run_left_behind_are_named(world):
     world.nyl("resume", "-e", "dev", "--unit", "dns")
     world.nyl("hold", "-e", "dev", "--unit", "api")
     output = world.nyl("plan", "-e", "dev", "--source", "HEAD", exits=2, cwd=world.clone("ci", "--depth=1")).stdout
-    assert "can differ from the list: db, dns, web, worker." in output
+    assert "can differ from the list: db, web, worker." in output
+    assert "Adds 1 commit in dns" in output
+
+
+def services(world, **staging):
+    """Deploy `portal` and `billing` to staging, each with an image from dev."""
+    names = ("portal", "billing")
+    world.environment("dev", unitSelector={"matchLabels": {"in": "dev"}})
+    world.environment("staging", unitSelector={"matchLabels": {"in": "staging"}}, **staging)
+    pipeline.declare_path(
+        world, values={name: {"select": {"unit": f"{name}-image", "output": "tag"}} for name in names}
+    )
+    for name in names:
+        build(world, name, "1").unit(name, labels={"in": "staging"}, values={"tag": {"fromPromotion": {"value": name}}})
+    world.initialise("dev", "staging").reconcile()
+    pipeline.promote(world)
+    world.reconcile(*STAGING)
+    return world
+
+
+def build(world, name, tag):
+    return world.unit(f"{name}-image", labels={"in": "dev"}, writes={"tag": tag})
+
+
+def change_everything_while_billing_is_held(world):
+    world.nyl("hold", *STAGING, "--unit", "billing")
+    build(world, "portal", "2").commit("Portal")
+    build(world, "billing", "2").commit("Billing")
+    world.write("README.md", "Shop").commit("Readme")
+    world.reconcile()
+
+
+@pytest.mark.parametrize("staging", [{"source": {"fromPromotion": {"path": PATH}}}, {}], ids=["source", "values"])
+def test_only_the_commits_of_changing_units_are_listed(world, staging):
+    change_everything_while_billing_is_held(services(world, **staging))
+    assert listed(world, "plan", *STAGING, "--promote", PATH) == ["+ Portal"]
+    promotion = world.nyl("promote", PATH)
+    assert "Not listed: 2 commits without changes to these units." in promotion.stdout
+    assert "are held, and keep their versions: billing." in promotion.stdout + promotion.stderr
+    (resume,) = re.findall("`nyl (resume .*?)`", promotion.stdout + promotion.stderr)
+    world.nyl(*resume.split())
+    assert world.reconcile(*STAGING).verdicts("staging") == {"portal": "executed", "billing": "executed"}
+
+
+def test_a_resumed_unit_has_a_list_of_its_own(world):
+    change_everything_while_billing_is_held(services(world, source={"fromPromotion": {"path": PATH}}))
+    pipeline.promote(world)
+    world.reconcile(*STAGING, exits=2)
+    world.nyl("resume", *STAGING, "--unit", "billing")
+    markdown = f"--report=markdown:{world.tmp}/plan.md"
+    assert listed(world, "plan", *STAGING, markdown) == ["+ Billing"]
+    build(world, "portal", "3").commit("Search")
+    world.reconcile()
+    assert listed(world, "promote", PATH) == ["+ Search", "+ Billing"]
+    assert listed(world, "plan", *STAGING, markdown) == ["+ Search", "+ Billing"]
+
+
+def test_a_path_with_only_values_starts_at_the_deployed_record(world):
+    services(world)
+    for tag, expected in (("2", ["+ Portal 2"]), ("3", ["+ Portal 3", "+ Portal 2"])):
+        build(world, "portal", tag).commit(f"Portal {tag}")
+        world.reconcile()
+        assert listed(world, "promote", PATH) == expected
+
+
+def test_a_fingerprint_lists_every_commit(world):
+    world.environment().unit("web", fingerprint=["cat", "VERSION"]).write("VERSION", "1").initialise().reconcile()
+    world.write("VERSION", "2").commit("Version")
+    world.unit("web", fingerprint=["cat", "VERSION"], script="true").commit("Script")
+    assert listed(world, "plan", "-e", "dev", "--source", "HEAD") == ["+ Script", "+ Version"]
+
+
+def test_a_deleted_file_and_the_environment_count_in_a_project_directory(tmp_path):
+    world = World(tmp_path, folder="deploy").environment()
+    world.unit("web", files=["scripts/web.sh", "site/*"]).write("site/a", "").write("site/b", "")
+    world.initialise().reconcile()
+    world.remove("site/b").commit("Delete a page")
+    world.write("site/a", "Shop").commit("Edit a page")
+    world.write("README.md", "Shop").commit("Readme")
+    world.environment(values={"size": "large"}).commit("Environment")
+    world.write("nyl.toml", "# Settings\n").commit("Settings")
+    expected = ["+ Settings", "+ Environment", "+ Edit a page", "+ Delete a page"]
+    assert listed(world, "plan", "-e", "dev", "--source", "HEAD") == expected

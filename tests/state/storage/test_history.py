@@ -3,13 +3,13 @@
 import pytest
 
 from nyl.core.clock import Instant
-from nyl.state.model.commit_message import RUN_ID, parse_transition
+from nyl.state.model.commit_message import RUN_ID, TransitionRecord
 from nyl.state.storage.history import TransitionCommit, merge_transitions
 
 
 def commits(ref, names):
     """Return a ref's commits. In a name such as `1-hold`, the digit is the run ID."""
-    records = {name: parse_transition(f"nyl: {name}\n\n{RUN_ID}: {name[0]}\n") for name in names.split()}
+    records = {name: TransitionRecord(name, {}, {RUN_ID: name[0]}) for name in names.split()}
     return [TransitionCommit(f"{ref}:{name}", Instant(0), "Dev", record) for name, record in records.items()]
 
 
