@@ -39,7 +39,7 @@ def held_unit_warnings(before: StateSnapshot, record: PromotionRecord) -> tuple[
         return ()
     name = before.environment
     message = f"These units of {name} are held, and keep their versions: {enumerated(held)}."
-    fix = Sentence("to deploy this version to them too, run ", command("resume", name, unit=held))
+    fix = Sentence("once they may receive this version, run ", command("resume", name, unit=held))
     return (Diagnostic(Code.UNIT_HELD, message, fix, Severity.WARNING, name),)
 
 

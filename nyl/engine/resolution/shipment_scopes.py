@@ -122,7 +122,8 @@ def _own_files(prepared: PreparedEnvironment, name: str) -> Iterator[str]:
     yield unit.rendered.location.file
     yield project.environments.get(prepared.name, prepared.environment).location.file
     yield project.config.file
-    yield from (each.location.file for each in (*project.groups.values(), *project.repositories.values()))
+    yield from (group.location.file for group in project.groups.values())
+    yield from (repository.location.file for repository in project.repositories.values())
     if unit.promotions:
         yield from (path.location.file for path in project.paths_to(prepared.name))
     if unit.requested_secrets and (secrets_file := project.config.secrets.of(prepared.name).file):
