@@ -116,3 +116,13 @@ def test_a_server_that_serves_only_tips_by_id_may_still_have_the_commit(scene, c
     scene.git("config", "uploadpack.allowTipSHA1InWant", "true", cwd=scene.origin)
     clone = scene.open(scene.clone("tips", "--depth=1", "--config=protocol.version=0"))
     assert fetch_commit(clone, Remote(clone, "origin"), commits[20])
+
+
+@pytest.mark.parametrize("allows_filter", ["true", "false"])
+def test_changed_paths_leave_a_shallow_clone_as_it_was(scene, server, commits, allows_filter):
+    scene.git("config", "uploadpack.allowFilter", allows_filter, cwd=scene.origin)
+    remote = shallow_remote(scene, server)
+    wanted = [commits[39], commits[38], commits[20]]
+    assert remote.request_paths(wanted) == {commit: ["file"] for commit in wanted}
+    assert remote.request_paths([MISSING]) is None
+    assert (remote.repository.resolve(commits[38]), remote.repository.may_be_partial) == (None, False)
