@@ -39,7 +39,7 @@ on:
         type: string
         required: true
       unit:
-        description: Unit name
+        description: Unit name (a rollback takes several, and otherwise covers all units)
         type: string
         default: ""
       revision:

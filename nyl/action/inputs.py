@@ -9,6 +9,7 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
+from nyl.engine.model.requests import Restoration
 from nyl.report.approved_stops import ApprovedStops
 
 DEPLOY_OPERATION = "deploy"
@@ -155,6 +156,8 @@ class ActionInputs:
     objections: tuple[CommentObjection, ...] = ()
     subcommand: tuple[str, ...] = ()
     """The subcommand of `nyl preview` to run, with its arguments."""
+    restoration: Restoration | None = None
+    """The units that the operation `rollback` restores, if it has the input `unit`."""
 
     @property
     def deploys_chosen_version(self) -> bool:

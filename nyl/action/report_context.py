@@ -65,6 +65,7 @@ def markdown_context(environ: Mapping[str, str]) -> MarkdownContext:
         repository_url=f"{run.server_url}/{run.repository}",
         pipelines=_pipelines(environ, reconcile_inputs=workflows.inputs.get("nyl-reconcile", ())),
         rollback_range=environ.get(ROLLBACK_RANGE, ""),
+        rollback_units=tuple(environ.get("NYL_ACTION_UNIT", "").split()) if ROLLBACK_RANGE in environ else (),
     )
 
 

@@ -71,6 +71,8 @@ def resume_command(
 ) -> "Exit":
     """Remove holds from units. The next reconcile or teardown performs their pending work.
 
+    The units that one `nyl rollback --unit` holds are resumed together.
+
     This does not clear a failed or uncertain condition; use `nyl recover` for that.
     """
     from nyl.action.github_run import with_reviewers

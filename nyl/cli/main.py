@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.reviewed_runs import SeenLookup
+    from nyl.cli.shared.step_context import StepContext
     from nyl.report.report_files import Target
 
 _OBJECTS_BETWEEN_COLLECTIONS = 200_000
@@ -22,10 +22,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return run_command_line(sys.argv[1:] if arguments is None else arguments)
 
 
-def run_command_line(arguments: Sequence[str], seen_lookup: "SeenLookup | None" = None) -> int:
-    """Run a command line like `main`. With `seen_lookup`, a reconcile loses only data that a person saw in a plan."""
+def run_command_line(arguments: Sequence[str], step: "StepContext | None" = None) -> int:
+    """Run a command line like `main`. The GitHub Action passes `step`."""
     try:
-        return _run(list(arguments), seen_lookup)
+        return _run(list(arguments), step)
     finally:
         _prepare_exit()
 
@@ -49,20 +49,20 @@ def _ensure_utf8() -> None:
         os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])
 
 
-def _run(words: list[str], seen_lookup: "SeenLookup | None" = None) -> int:
+def _run(words: list[str], step: "StepContext | None" = None) -> int:
     # Import inside the try block so that an interrupt during startup is reported.
     try:
         from nyl.cli.signals import interrupting_signals
 
         with interrupting_signals():
-            return _command(words, seen_lookup)
+            return _command(words, step)
     except SystemExit:  # click exits after shell completion and on a broken pipe
         return 0
     except (Exception, KeyboardInterrupt) as error:
         return _fail(error, words)
 
 
-def _command(words: list[str], seen_lookup: "SeenLookup | None") -> int:
+def _command(words: list[str], step: "StepContext | None") -> int:
     _prepare_process()  # before the imports, which would otherwise trigger several garbage collections
     from nyl.cli.root import root
     from nyl.cli.signals import ignore_signals
@@ -71,7 +71,7 @@ def _command(words: list[str], seen_lookup: "SeenLookup | None") -> int:
         from nyl.cli.completion import register_shells
 
         register_shells()
-    result = root.main(args=words, prog_name="nyl", standalone_mode=False, obj=seen_lookup)
+    result = root.main(args=words, prog_name="nyl", standalone_mode=False, obj=step)
     ignore_signals()
     _flush_stdout()
     return int(result or 0)

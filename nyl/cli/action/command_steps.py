@@ -25,6 +25,7 @@ from nyl.action.results.outcomes import step_exit
 from nyl.cli.action.publishing import publish, publish_failed_wait
 from nyl.cli.action.step_preparation import check_and_complete, event_pull_request
 from nyl.cli.shared.output import Form, emit
+from nyl.cli.shared.step_context import StepContext
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
@@ -137,14 +138,16 @@ def run_with_reports(
     """Run the command that the inputs describe. It writes its report to `files`."""
     export_token(inputs)
     with provider_cache(inputs, process):
-        return run_nyl(command_line(inputs, files, _fallback_author(inputs, process)), seen_lookup)
+        return run_nyl(
+            command_line(inputs, files, _fallback_author(inputs, process)), StepContext(seen_lookup, inputs.restoration)
+        )
 
 
-def run_nyl(arguments: tuple[str, ...], seen_lookup: "SeenLookup | None" = None) -> Exit:
+def run_nyl(arguments: tuple[str, ...], step: StepContext | None = None) -> Exit:
     """Run a nested command, such as `("plan", "--environment=dev")`, in this process."""
     from nyl.cli.main import run_command_line
 
-    return Exit(run_command_line(arguments, seen_lookup))
+    return Exit(run_command_line(arguments, step))
 
 
 def final_exit_code(inputs: ActionInputs, files: ReportFiles, published_exit_code: Exit) -> Exit:

@@ -25,6 +25,7 @@ from nyl.engine.prepare.environment_lookup import environment_named, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.exec_repairs import repair_approval_warning, repair_of
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, lift_hold
+from nyl.engine.rules.rollback_holds import held_together
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation
 from nyl.state.model.documents import Hold, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
@@ -154,7 +155,7 @@ def _send(
 
 def _resumption(snapshot: StateSnapshot, units: tuple[str, ...], reason: str) -> StateChange:
     documents = {}
-    for unit in units:
+    for unit in held_together(snapshot.desired, units):
         before = snapshot.desired.get(unit)
         if before is None:
             raise _nothing_to_resume(snapshot, unit)

@@ -1,6 +1,6 @@
 """Present an environment's recorded runs to the choice of a rollback, reading each one only when it is needed."""
 
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
 
 from nyl.engine.commands.deployment_history import DeploymentHistory, RecordedRun
 from nyl.engine.rules.rollback_history import History, PastRun
@@ -38,6 +38,12 @@ class _Run(PastRun):
 
     def promotions(self) -> Mapping[str, PromotionRecord]:
         return self._history.promotions(self._run)
+
+    def restored_units(self) -> Sequence[str]:
+        return self._history.restored_units(self._run)
+
+    def resumed_units(self) -> Sequence[str]:
+        return self._history.resumed_units(self._run)
 
     def executed_without_failure(self) -> bool:
         return self._history.executed_without_failure(self._run)

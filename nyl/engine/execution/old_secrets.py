@@ -24,6 +24,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.secrets_files import SecretsFile
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.rollback_holds import has_restored_version, restored_commit
 from nyl.engine.rules.rotations import OldSecret, Response, left_behind, withheld_keys
 from nyl.project.resources import EnvironmentSource
 from nyl.project.units import IMAGE_KIND, is_forward_only
@@ -158,7 +159,7 @@ class OldSecrets:
 
         * RUNS: The unit can run again with the new value.
         * IGNORES: It needs the secret only while it runs.
-        * HELD: It has a hold.
+        * HELD: It has a hold, other than that of a finished rollback.
         * UNSAFE: It may have stored the old value, but is not safe to repeat.
         * UNKNOWN: It could run, but its old version is only assumed, so it may already have the new value.
         """
@@ -166,7 +167,12 @@ class OldSecrets:
         if is_driver_secret(unit, key):
             return Response.IGNORES
         desired = self._state.desired.get(unit.name)
-        if desired is not None and desired.hold is not None:
+        # A rollback's hold pins the version, and not the secrets. A migration that it holds needs no new value.
+        if restored_commit(desired) and is_forward_only(unit.rendered.spec):
+            return Response.IGNORES
+        is_restored = has_restored_version(desired, self._state.observed.get(unit.name))
+        can_run_held = is_restored or unit.name in self._prepared.restoring
+        if desired is not None and desired.hold is not None and not can_run_held:
             return Response.HELD
         # An image build needs the secret only while it runs, and so does a migration, which has `forwardOnly: true`.
         if unit.rendered.kind == IMAGE_KIND:

@@ -17,6 +17,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import Job, WorkerPool
+from nyl.core.structs import replace
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.model.selectors import order_environments
@@ -322,7 +323,7 @@ def _choose_source(
         if path in promotions:
             return promoted_source(invocation.workspace, environment, promotions[path])
         return recorded_source(invocation.states, environment, required=requires_promotion)
-    return decide_source(invocation.workspace, environment, choice.override)
+    return replace(decide_source(invocation.workspace, environment, choice.override), restoration=choice.restoration)
 
 
 def first_deployed_environment(project: Project, environment: Environment, branch: str | None) -> str | None:

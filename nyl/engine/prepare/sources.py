@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.model.requests import Proposal
+from nyl.engine.model.requests import Proposal, Restoration
 from nyl.engine.prepare.protected_refs import (
     confirm_reachable,
     fetch_allowed_commit,
@@ -49,6 +49,8 @@ class Source(Struct, frozen=True):
     promotion: PromotionRecord | None = None
     proposal: Proposal | None = None
     """The planned pull request or push. For a base branch, this is None although `is_proposal` is true."""
+    restoration: Restoration | None = None
+    """Set if the run only rolls back some units, and leaves the environment at `commit`."""
 
     @property
     def revision(self) -> str:
@@ -76,6 +78,8 @@ class Source(Struct, frozen=True):
     @property
     def details(self) -> dict[str, object]:
         """The fields that --source and --worktree add to the message of the transition commit."""
+        if self.restoration is not None:
+            return {"rollback": True}
         override = {"revision": self.override, "commit": self.commit} if self.override is not None else None
         fields = {"sourceOverride": override, "worktreeSource": self.worktree}
         return {name: value for name, value in fields.items() if value is not None}

@@ -91,7 +91,7 @@ class _Completions(Struct):
     lock: Lock = field(default_factory=Lock)
 
     def __call__(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> Completion | None:
-        source = self.source
+        source = unit.recorded.project if unit.recorded else self.source
         if source is None or not callable(getattr(unit.driver, "complete", None)):
             return unchanged_completion(unit, spec)
         driver = cast(Completes, unit.driver)

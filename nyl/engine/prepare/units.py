@@ -24,8 +24,18 @@ from nyl.units.inputs import Inputs
 if TYPE_CHECKING:
     from nyl.state.model.documents import UnitIdentity
     from nyl.units.source_analysis import AnalyzesSource, SourceAnalysis
+    from nyl.units.source_project import SourceProject
 
 T = TypeVar("T")
+
+
+class RecordedVersion(Struct, frozen=True):
+    """The origin of a unit that runs as nyl's state records it, and not as the run's source commit declares it."""
+
+    commit: str
+    project: "SourceProject | None"
+    promoted: Mapping[str, Any]
+    """The promoted values that the unit had, by the JSON pointers of their references."""
 
 
 class CheckedUnit(Struct, frozen=True):
@@ -42,6 +52,8 @@ class CheckedUnit(Struct, frozen=True):
     """The `fromPromotion` references, which read values that were promoted to this environment."""
     requirements: tuple[Requirement, ...] = ()
     """The attestations that its producers must pass first."""
+    recorded: RecordedVersion | None = None
+    """Set for a rolled-back unit that the run executes, and during its rollback for its readers and producers."""
 
     @property
     def name(self) -> str:

@@ -83,6 +83,8 @@ def describe_rejection(rejection: Rejection, source: str, commit: str) -> str:
         when = "" if rejection.commit == commit else f" at commit {rejection.commit[:12]} and has not passed since"
         return f"attestation {rejection.scope}/{rejection.name} failed{where}{when}"
     if isinstance(rejection, RolledBack):
+        if rejection.unit:
+            return f"{rejection.environment} has rolled back its version of {rejection.unit}"
         details = f"from commit {rejection.commit[:12]} by promotion {rejection.sequence}"
         return f"{rejection.environment} was rolled back {details}"
     return f"the rejections of {rejection.environment} cannot be read ({rejection.problem})"

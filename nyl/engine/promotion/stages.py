@@ -25,6 +25,7 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.promotion.evidence import EvidenceLog, PastPromotion, summarized_attestation
 from nyl.engine.promotion.states import SettledVersion, SettledVersions, declared_attestations, scope_label
+from nyl.engine.promotion.unit_rollbacks import rolled_back_units
 from nyl.engine.rules import versions
 from nyl.engine.rules.standing_failures import CommitResult, results_to_keep, standing_failure
 from nyl.engine.rules.versions import Change, FailedAttestation, Rejection, RolledBack, UnreadableStage, Version
@@ -147,6 +148,9 @@ class Stages:
     ) -> Iterator[Rejection]:
         """Yield a stage's rejections of a commit, and recursively those of the stages that it came through."""
         yield from self._failed_attestations(search, upstream, commit, state)
+        if state is not None:
+            for unit in rolled_back_units(self.log(upstream).states, state):
+                yield RolledBack(upstream, None, commit, unit=unit)
         for path in self.workspace.worktree.paths_to(upstream):
             for version, record in self._received_versions(path, commit, state):
                 yield from self._rollbacks(path, version)

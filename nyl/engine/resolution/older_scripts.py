@@ -33,6 +33,9 @@ class OlderScripts(Struct, frozen=True):
         deployed = protected_version(unit.rendered.spec, ledger.desired_of(unit.name), ledger.observed_of(unit.name))
         if deployed is None:
             return None
+        # Naming a script with --unit approves its older version. A reader would run with older values, and so waits.
+        if unit.recorded is not None:
+            return None if unit.name in self.prepared.restoring else deployed
         if self._has_rolled_back_value(unit, deployed):
             return deployed
         # Without the deployed commit's history, the answer is None, and running the script would be a guess.
@@ -42,6 +45,8 @@ class OlderScripts(Struct, frozen=True):
 
     def is_rollback(self, unit: CheckedUnit, ledger: Ledger) -> bool:
         """Return whether the run restores a commit that is known to be older than a script's deployed one."""
+        if unit.recorded is not None:
+            return unit.name in self.prepared.restoring
         recorded = ledger.desired_of(unit.name)
         if recorded is None or not self._is_chosen(ledger):
             return False

@@ -13,7 +13,7 @@ Only the last 500 commits of each state branch are searched. If a unit's inputs 
 counts as a release. After deployments with --unit, a rollback leaves out the units whose changes were never selected.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from itertools import dropwhile, takewhile
 from typing import Protocol
 
@@ -38,6 +38,12 @@ class PastRun(Protocol):
 
     def promotions(self) -> Mapping[str, PromotionRecord]:
         """Return each PromotionPath's record at the time of the run."""
+
+    def restored_units(self) -> Sequence[str]:
+        """Return the units that were rolled back with --unit at the time of the run."""
+
+    def resumed_units(self) -> Sequence[str]:
+        """Return the `restored_units` that are no longer held, so that the run's commit would break them again."""
 
     def executed_without_failure(self) -> bool:
         """Return whether the run executed units, and none failed."""
@@ -77,7 +83,12 @@ def _restorable_runs(history: History, ancestry: Ancestry, replaced: PastRun | N
     # The runs come newest first, so these collect the pauses and promotions of the rollbacks that may have undone each.
     pauses: dict[str, Pause] = {}
     rollbacks: dict[int, PromotionRecord] = {}
+    later: PastRun | None = None
     for run in history.runs():
+        # A rollback of some units is no release, so the run before it counts as the same version.
+        if later is not None and later.execution_keys() == replaced_keys and _rolls_back_units(later, run):
+            replaced_keys = run.execution_keys()
+        later = run
         if run.pause is not None:
             pauses[run.pause.run] = run.pause
         rollbacks |= {record.sequence: record for record in rollback_promotions(run.promotions().values())}
@@ -90,6 +101,10 @@ def _restorable_runs(history: History, ancestry: Ancestry, replaced: PastRun | N
         # Check only the changed units. Otherwise, an unrelated unit that awaits approval would rule out good versions.
         if changed and run.has_deployed(changed):
             yield run
+
+
+def _rolls_back_units(run: PastRun, previous: PastRun) -> bool:
+    return bool(run.restored_units()) and _version_id(run) == _version_id(previous)
 
 
 def _was_undone_by(run: PastRun, rollback: PromotionRecord, ancestry: Ancestry) -> bool:

@@ -38,12 +38,13 @@ class FailedAttestation(Struct, frozen=True):
 
 
 class RolledBack(Struct, frozen=True):
-    """The promotion that rolled an environment back from a version."""
+    """The promotion that rolled an environment back from a version, or else the rollback of the version's `unit`."""
 
     environment: str
-    sequence: int
+    sequence: int | None
     commit: str
-    reason: str
+    reason: str = ""
+    unit: str = ""
 
 
 class UnreadableStage(Struct, frozen=True):

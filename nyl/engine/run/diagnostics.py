@@ -24,7 +24,7 @@ the reviewed plan. `report_diagnostics` therefore takes three steps:
     pausing        how the run changed the environment's pause; `pausing.before.pause` is the one that it found
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
@@ -47,6 +47,7 @@ from nyl.engine.rules.forward_only import forward_only_commit
 from nyl.engine.rules.kept_versions import keeping_version
 from nyl.engine.rules.pause_messages import pause_warning, resume_step, resumed_warning, source_step
 from nyl.engine.rules.reviewed_plan import new_plan_fix
+from nyl.engine.rules.rollback_holds import rollback_hold, still_held_warning
 from nyl.engine.rules.run_options import RunOptions, with_run_options
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
 from nyl.engine.run.finished_run import FinishedRun
@@ -102,6 +103,7 @@ def _run_diagnostics(finished: FinishedRun) -> list[Diagnostic]:
     diagnostics += finished.kinds.warnings  # about units that are retained although their policy is Teardown
     diagnostics += finished.ledger.takeover.warnings  # from importing dead runs
     diagnostics += _with_source_and_limits(finished, stopped_unit_warnings)
+    diagnostics += _restored_unit_warnings(finished)
     remote_state_waits = blocked_reader_warnings(finished.prepared, finished.resolutions, finished.ledger, rows)
     diagnostics += _with_source_and_limits(finished, remote_state_waits)
 
@@ -129,6 +131,17 @@ def _resolution_errors(finished: FinishedRun) -> tuple[Diagnostic, ...]:
     if finished.leaving_only:
         only = frozenset(report.unit for report in finished.shown)
     return resolution_diagnostics(finished.facts.environment, finished.resolutions, only)
+
+
+def _restored_unit_warnings(finished: FinishedRun) -> Iterator[Diagnostic]:
+    """Say how to end the holds of the units that now run their restored version."""
+    ledger = finished.ledger
+    results = {name: result.observed for name, result in ledger.results.items()}
+    after_run = replace(ledger.snapshot, desired=ledger.recorded, observed={**ledger.snapshot.observed, **results})
+    for unit in sorted(ledger.restoring):
+        hold = rollback_hold(after_run, unit)
+        if hold is not None and hold.is_finished:
+            yield still_held_warning(finished.facts.environment, unit, hold)
 
 
 def _fail_fast_warning(environment: str, unit: str) -> Diagnostic:

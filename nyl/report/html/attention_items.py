@@ -36,6 +36,7 @@ from nyl.engine.model.results import (
 from nyl.engine.model.stops import END_EXCLUSION, Cause
 from nyl.engine.rules.attestation_advice import driver_retest_commands
 from nyl.engine.rules.cautions import lacks_caution
+from nyl.engine.rules.rollback_holds import describe_rollback_hold, rollback_hold_fix
 from nyl.report.facts import SHORT_ID_LENGTH, pending_state, person
 from nyl.report.html.tones import Tone, diagnostic_status, tone_of
 from nyl.report.notes import Medium, row_notes
@@ -183,6 +184,9 @@ def _hold_items(report: Report, section: EnvironmentReport) -> Iterator[Item]:
             hold = holds.get((name, unit.unit)) or holds.get((name, unit.moved_from or ""))
             message = f"Held by {person(hold.by)} since {hold.at.iso()[:10]}" if hold else "The unit is held"
             fix = Sentence("lift the hold with ", command("resume", name, unit=unit.unit))
+            if rollback := unit.stop and unit.stop.rollback:
+                message += f": {describe_rollback_hold(unit.unit, rollback)}"
+                fix = Sentence(rollback_hold_fix(name, unit.unit, rollback))
             yield Item(Tone.WARN, "held", name, unit.unit, message, fix, hold.reason if hold else "")
 
 

@@ -33,6 +33,8 @@ class MarkdownContext(Struct, frozen=True):
     repository_url: str = ""
     pipelines: Mapping[str, str] = {}
     """Each environment's group in `github.pipelines`, as in `{"prod": "shop"}`, if `nyl-reconcile` can deploy one."""
+    rollback_units: tuple[str, ...] = ()
+    """The input `unit` of the operation `rollback`. Without it, a suggested run would roll back every unit."""
     rollback_range: str = ""
     """`a1..b2` if the operation `rollback` restores `a1` in place of `b2`. The report suggests it for the next run."""
 

@@ -28,7 +28,7 @@ steps of a rollback. In the private methods, `line` is the command, and `options
 must still account for. For example, "source" is removed once the revision has been chosen.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from nyl.core.sentences import REASON, CommandLine, Sentence
@@ -68,7 +68,7 @@ _OPERATE_INPUTS = frozenset({"unit", "reason", "approve"})
 """The options that `nyl-operate` takes as inputs, whichever operation it runs."""
 _PROMOTE_INPUTS = frozenset({"path", "revision", "reason", "allow-rejected"})
 _APPROVING_OPTIONS = frozenset({"approve", "allow-teardown", "allow-teardown-of"})
-_ROLLBACK_INPUTS = frozenset({"revision", "reason", "dry-run"})
+_ROLLBACK_INPUTS = frozenset({"unit", "revision", "reason", "dry-run"})
 COMMANDS_WITH_SOURCE = ("plan", "reconcile")
 JOB_FILE_OPTIONS = ("plan", "shown")
 """The options that name a file of this job, such as `--plan FILE`. The file is deleted when the job ends."""
@@ -213,11 +213,16 @@ class WorkflowChooser:
             "nyl-operate",
             operation=operation,
             environment=line.environment,
+            unit=" ".join(self._rollback_units(line)) if operation == "rollback" else "",
             revision=revision,
             id=" ".join(line.digests),  # For `deploy` and `rollback`, this input takes the digests to approve.
             reason=REASON,
             **{"plan-only": "true" if line.has("dry-run") else ""},
         )
+
+    def _rollback_units(self, line: CommandLine) -> Sequence[str]:
+        # The --unit options of a reconcile that continues this run's rollback also have the readers.
+        return line.values("unit") if line.name == "rollback" and line.has("unit") else self.context.rollback_units
 
     def _by_options(self, line: CommandLine, options: set[str]) -> str | None:
         """Choose a workflow by the command's name and options alone, such as `nyl-approve` for --approve."""
@@ -321,7 +326,7 @@ def rollback_workflows(section: EnvironmentReport, incident: Incident, context: 
     sources = deployment.values("source")
     chosen = {section.environment: sources[0]} if sources else {}
     # These steps start a new rollback, so discard the range of any that this run performs.
-    context = replace(context, chosen_revisions=chosen, rollback_range="")
+    context = replace(context, chosen_revisions=chosen, rollback_range="", rollback_units=())
     retries = [step for step in incident.rollback if step.name == "recover"]
     redeploys = {section.environment: section.redeploy} if section.redeploy else {}
     chooser = WorkflowChooser(context, redeploys, context.branch)

@@ -96,7 +96,7 @@ class OverriddenRejection(Document, frozen=True):
     environment: str
     reason: str
     sequence: int | None = None
-    """The number of that rollback. None if the person instead accepted that the stage's state could not be read."""
+    """The number of that rollback. None for the rollback of a unit, or if the stage's state could not be read."""
     extra: Data = {}
 
 

@@ -1,0 +1,70 @@
+"""Decide which rolled-back units a run or a plan executes despite their hold, and at which version.
+
+Suppose that `mailer` is rolled back to v1, and the source still has the broken v2. Two kinds of run execute v1:
+
+* `nyl rollback --unit mailer`, whose source has a `Restoration`.
+* A reconcile that deploys a rotated secret of `mailer`. The hold pins the unit's version, but not its password.
+
+The recorded versions come from the state that the run has read under its lease, so that they cannot be outdated.
+"""
+
+from collections.abc import Container
+from functools import partial
+
+from nyl.engine.model.requests import Restoration
+from nyl.engine.model.unit_graph import reachable
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.rules.rollback_holds import has_restored_version
+from nyl.engine.run.resolving import read_rotations
+from nyl.state.model.snapshot import StateSnapshot
+
+
+def with_restored_units(
+    invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot, reapplied: Container[str]
+) -> PreparedEnvironment:
+    """Return the environment with the versions that the run executes. `reapplied` has the units of --reapply."""
+    if prepared.source.restoration is not None:
+        return _for_rollback(invocation, prepared, snapshot, prepared.source.restoration)
+    rotated = _rotated_units(invocation, prepared, snapshot, reapplied)
+    if not rotated:
+        return prepared
+    from nyl.engine.prepare.restored_units import with_recorded_versions
+
+    prepare_at = partial(invocation.prepare_at, prepared.name)
+    return with_recorded_versions(prepared, snapshot.desired, prepare_at, restored=rotated, others=())
+
+
+def _for_rollback(
+    invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot, restoration: Restoration
+) -> PreparedEnvironment:
+    from nyl.engine.prepare.restored_units import with_recorded_versions
+
+    earlier = invocation.states.store(prepared.environment).read_at(restoration.state_commit).desired
+    documents = {name: each for name, each in snapshot.desired.items() if each.execution_key}
+    documents |= {name: earlier[name] for name in restoration.units}
+
+    def producers(name: str) -> set[str]:
+        origins = documents[name].provenance.values() if name in documents else ()
+        read = {origin.unit for origin in origins if origin.environment is None}
+        return (read & prepared.units.keys()) | prepared.units[name].needs
+
+    # The remaining units neither run nor supply a value, so their commits are not needed.
+    selected = prepared.units.keys() & {*restoration.units, *restoration.readers}
+    involved = {name for unit in selected for name in reachable(unit, producers)}
+    others = sorted((involved & documents.keys()).difference(restoration.units))
+    prepare_at = partial(invocation.prepare_at, prepared.name)
+    return with_recorded_versions(prepared, documents, prepare_at, restored=restoration.units, others=others)
+
+
+def _rotated_units(
+    invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot, reapplied: Container[str]
+) -> list[str]:
+    recorded = snapshot.desired
+    restored = [
+        name for name in prepared.units if has_restored_version(recorded.get(name), snapshot.observed.get(name))
+    ]
+    rotations = read_rotations(invocation, prepared, snapshot) if restored else None
+    if rotations is None:
+        return []
+    return [name for name in restored if rotations.replaces_secret(name, is_reapplied=name in reapplied)]
