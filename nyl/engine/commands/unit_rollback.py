@@ -136,7 +136,7 @@ def _readers_of_promoted_values(
     prepared: PreparedEnvironment, snapshot: StateSnapshot, restored: Mapping[str, DesiredUnit]
 ) -> Iterator[str]:
     """Yield the forward-only units that read a promoted value which goes back. Their next version needs the fix."""
-    going_back = set()
+    going_back = set[tuple[str, str]]()
     for name, document in restored.items():
         values = {each.pointer: (each.path, each.value) for each in prepared.units[name].promotions}
         going_back.update(values[pointer] for pointer in changed_values(document, snapshot.desired[name], values))

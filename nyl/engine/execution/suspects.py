@@ -58,7 +58,7 @@ def with_suspects(rows: Iterable[UnitReport], prepared: PreparedEnvironment, led
     failing = {row.unit for row in declared if _has_failed(row, ledger)}
     for name, stop in stops.items():
         has_change = partial(_has_change, prepared, ledger, reports, name)
-        if is_suspect(name, needs, failing, stopped=stops, has_change=has_change):
+        if name in prepared.restoring or is_suspect(name, needs, failing, stopped=stops, has_change=has_change):
             reports[name] = replace(reports[name], stop=replace(stop, is_suspect=True))
     return tuple(reports.values())
 

@@ -47,6 +47,7 @@ def test_the_action_runs_each_operation_that_the_workflow_offers(operation):
         ("hold", {"unit": ""}, "set unit to one name"),
         ("reapply", {"unit": "app\n--source=work"}, "set unit to one name"),
         ("state-init", {}, "leave unit empty"),
+        ("rollback", {"unit": "app --source=work"}, "names separated by spaces"),
         ("state-move", {}, "the environment that the unit leaves"),
         ("state-move", {"from_environment": "old --from=url"}, "the environment that the unit leaves"),
         ("state-move", {"from_environment": "dev"}, "from-environment to the old one"),

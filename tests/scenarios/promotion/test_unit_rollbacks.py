@@ -81,10 +81,15 @@ def test_the_status_its_page_and_a_plan_show_the_rollback(tmp_path):
     world = broken(tmp_path)
     world.roll_back(*MAILER, "--reason", "Mails are empty")
 
-    for arguments in (["status"], ["status", "-o", "html"], ["plan", "-o", "markdown"]):
-        shown = world.nyl(*arguments, "-e", "prod", exits=WAITS)
+    status = world.nyl("status", "-e", "prod", "--report", f"html:{tmp_path}/page.html", exits=WAITS)
+    world.nyl("plan", "-e", "prod", "--report", f"markdown:{tmp_path}/comment.md", exits=WAITS)
+
+    for shown in (
+        status.stdout + status.stderr,
+        *((tmp_path / name).read_text() for name in ("page.html", "comment.md")),
+    ):
         for text in ("rolled back to commit", "Mails are empty", "first merge the fix"):
-            assert text in shown.stdout + shown.stderr, arguments
+            assert text in " ".join(shown.split())
 
 
 @long
@@ -253,7 +258,7 @@ def test_a_terraform_deletion_waits_for_the_printed_approval(tmp_path):
 
 
 def published(world):
-    return world.git("--git-dir", str(world.remote), "grep", "-h", "", "deploy/prod")
+    return world.git("--git-dir", str(world.origin), "grep", "-h", "", "deploy")
 
 
 @long
@@ -269,7 +274,10 @@ def test_a_tree_follows_its_restored_image_and_keeps_deploying(tmp_path):
     paste(world, commands(refused.diagnostics[-1]["fix"])[0])
 
     assert IMAGE in published(world)
-    assert world.report("status", "-e", "dev", exits=WAITS).verdicts("dev") == {"image": "held", "kubernetes": "current"}
+    assert world.report("status", "-e", "dev", exits=WAITS).verdicts("dev") == {
+        "image": "held",
+        "kubernetes": "current",
+    }
 
 
 @long
