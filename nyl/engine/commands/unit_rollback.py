@@ -180,8 +180,7 @@ def _check_unchanged(snapshot: StateSnapshot, rollback: RollbackSpec, restoratio
             continue
         if restored_commit(document) == restoration.state_commit:  # An earlier attempt may have restored it.
             continue
-        # A resumed unit has the key of the restored version, or of its fix.
-        is_resumed = rollback.is_repeat
+        is_resumed = rollback.is_repeat  # The hold that the plan found has ended since.
         if document is None or is_resumed or document.execution_key != rollback.undone_keys.get(unit):
             again = command("rollback", rollback.environment, unit=restoration.units)
             message = f"Unit {unit} has changed since the rollback was planned. This run made no changes."

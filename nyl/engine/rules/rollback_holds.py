@@ -43,8 +43,10 @@ def has_restored_version(document: DesiredUnit | None, observed: ObservedUnit | 
 
 def new_holds(recorded: _Documents, restoration: Restoration, hold: Hold) -> dict[str, DesiredUnit]:
     """Return the documents that still need `hold`. It replaces the hold of an earlier rollback, but not a person's."""
+    # When a rollback goes further back, the migrations that the first one has held must wait for the same fix.
+    waiting = (name for name in held_together(recorded, restoration.units) if is_forward_only(recorded[name].spec))
     documents = {}
-    for name in (*restoration.units, *restoration.forward_only):
+    for name in (*restoration.units, *restoration.forward_only, *waiting):
         document = recorded[name]
         if document.hold is not None and document.hold.restores in (None, restoration.state_commit):
             continue
