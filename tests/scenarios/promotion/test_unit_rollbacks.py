@@ -322,3 +322,14 @@ def test_the_printed_reapply_reruns_the_restored_version(tmp_path):
     passwords.paste_fix(world, world.reconcile(exits=WAITS))
 
     assert (passwords.live(world), world.ran()) == (("new-password", 1), ["db", "web"])
+
+
+@long
+def test_an_outdated_shallow_clone_restores_the_unit(tmp_path):
+    world = broken(tmp_path)
+    clone = world.clone("laptop", "--depth=1")
+    world.services(mailer="v3", portal="v3").release()
+
+    world.roll_back(*MAILER, cwd=clone)
+
+    assert world.both() == "v2 v3"
