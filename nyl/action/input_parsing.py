@@ -74,6 +74,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         operation_name=reader.text("operation-name"),  # `action.yml` passes the input `operation` under this name
         unit=reader.text("unit"),
         id=reader.text("id"),
+        until=reader.text("until"),
         from_environment=reader.text("from-environment"),
         on_pause=reader.value("on-pause", OnPause, OnPause.STOP, _choices(OnPause)),
         compare_values=reader.value("compare-values", CompareValues, CompareValues.ALWAYS, _choices(CompareValues)),
@@ -165,6 +166,7 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
         ("operation", inputs.operation_name, *operation_commands),
         ("unit", inputs.unit, *operation_commands),
         ("id", inputs.id, *operation_commands),
+        ("until", inputs.until, *operation_commands),
         ("from-environment", inputs.from_environment, *operation_commands),
         ("on-pause", on_pause, Command.RECONCILE, Command.WAIT, *operation_commands),
     ):

@@ -137,6 +137,7 @@ class ActionInputs:
     unit: str = ""
     id: str = ""
     """The lock ID, run ID or digests that the operation needs."""
+    until: str = ""
     from_environment: str = ""
 
     # For other purposes.

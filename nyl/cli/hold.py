@@ -14,6 +14,7 @@ from nyl.cli.shared.options import (
     output_option,
     single_option,
     text_value,
+    unit_names,
     wait_lease_option,
 )
 
@@ -41,6 +42,8 @@ def command(
     """Prevent runs from changing units until `nyl resume`. Their resources are not affected.
 
     If a run is in progress, it is notified, does not start the held units, and records the hold with its results.
+
+    To stop a whole environment, use `nyl freeze`.
     """
     from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
@@ -55,7 +58,15 @@ def command(
 
 @click.command("resume", epilog=examples("nyl resume -e dev --unit database"))
 @optional_environment_option
-@named_units_option
+@click.option(
+    "--unit",
+    "units",
+    multiple=True,
+    type=text_value,
+    metavar="UNIT",
+    shell_complete=unit_names,
+    help="The unit; repeatable.  [required]",
+)
 @single_option("--reason", type=text_value, default="", metavar="TEXT", help="Reason to record in the history.")
 @wait_lease_option
 @author_option
@@ -73,8 +84,14 @@ def resume_command(
 
     The units that one `nyl rollback --unit` holds are resumed together.
 
-    This does not clear a failed or uncertain condition; use `nyl recover` for that.
+    This does not clear a failed or uncertain condition; use `nyl recover` for that. A freeze remains until
+    `nyl unfreeze`, and a rollback's pause until `nyl reconcile --end-rollback`.
     """
+    if not units:
+        raise click.UsageError(
+            "Missing option '--unit'. To end a freeze, run `nyl unfreeze`. To end a rollback's pause, merge a fix and "
+            "run `nyl reconcile --end-rollback`."
+        )
     from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.hold import resume

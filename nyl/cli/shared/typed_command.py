@@ -12,12 +12,14 @@ from nyl.core.sentences import CommandLine
 
 
 def typed_command() -> CommandLine:
-    """Return the current command with its options, except hidden ones. It must take no positional argument."""
+    """Return the current command with its options, except hidden ones. Its only argument may be a PromotionPath."""
     context = click.get_current_context()
     given, _, parameters = context.command.make_parser(context).parse_args(typed_arguments())
     environments: list[str] = []
     options: list[tuple[str, str | None]] = []
     for parameter in dict.fromkeys(parameters):
+        if isinstance(parameter, click.Argument):
+            options.insert(0, ("path", shlex.quote(given["path"])))
         if not isinstance(parameter, click.Option) or parameter.hidden:
             continue
         name = parameter.opts[-1].removeprefix("--")

@@ -1,4 +1,4 @@
-"""`nyl hold` and `nyl resume`: freeze and unfreeze units during an incident.
+"""`nyl hold` and `nyl resume`: keep runs from changing units during an incident, and allow it again.
 
 `nyl hold -e prod --unit db` normally takes the lease and marks the unit as held in its *document*, its entry in the
 desired state. If another command has the lease, there are three cases:
@@ -25,6 +25,7 @@ from nyl.engine.prepare.environment_lookup import environment_named, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.exec_repairs import repair_approval_warning, repair_of
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, lift_hold
+from nyl.engine.rules.remaining_stops import stops_after_resume
 from nyl.engine.rules.rollback_holds import held_together
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation
 from nyl.state.model.documents import Hold, LifecycleState
@@ -117,7 +118,13 @@ def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str]
     Raises NYL-UNIT-UNKNOWN for an unrecorded unit, and the errors of `operate_after_import`.
     """
     named = named_units(operation.environment, units)
-    return operate_after_import(workspace, operation, lambda snapshot, *_: _resumption(snapshot, named, reason))
+    environment = environment_named(workspace, operation.environment)
+
+    def decide(snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
+        change = _resumption(snapshot, named, reason)
+        return replace(change, diagnostics=(*change.diagnostics, *stops_after_resume(environment, snapshot, actor.at)))
+
+    return operate_after_import(workspace, operation, decide)
 
 
 def _hold_request(workspace: Workspace, operation: StateOperation, units: Sequence[str], reason: str) -> _HoldRequest:

@@ -25,6 +25,7 @@ from itertools import islice
 from msgspec import Struct
 
 from nyl.core.clock import Instant
+from nyl.core.sentences import CommandLine
 from nyl.core.structs import replace
 from nyl.engine.model.requests import ApprovalChoice
 from nyl.engine.promotion.requirements import (
@@ -70,6 +71,9 @@ class PromoteRequest(Struct, frozen=True):
     author: Identity | None = None
     wait_lease: timedelta | None = None
     allows_rejected: bool = False
+    ignores_freeze: bool = False
+    typed: CommandLine | None = None
+    """The command that the user typed. A fix repeats it with the options that it lacks."""
 
     @property
     def names_version(self) -> bool:

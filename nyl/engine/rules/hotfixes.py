@@ -64,19 +64,27 @@ def not_dropped(lost: Iterable[LostHotfix], dropped: tuple[str, ...]) -> list[Lo
 
 def unmerged_error(environment: Environment, lost: Sequence[LostHotfix], retry: CommandLine) -> NylError:
     """Build the error of a run that would remove hotfixes. `retry` is its command, with any other missing option."""
-    message = f"{_describe(environment, lost)} To keep the hotfix, this run made no changes there."
+    message = f"{describe_hotfixes(environment, lost)} To keep the hotfix, this run made no changes there."
     return NylError(Code.HOTFIX_UNMERGED, message, _fix(environment, lost, retry), environment=environment.name)
 
 
 def unmerged_warning(environment: Environment, lost: Sequence[LostHotfix], reconcile: CommandLine) -> Diagnostic:
     """Build the warning of a plan that would remove hotfixes. `reconcile` is the command that applies the plan."""
     effect = "The deployment stops unless a person allows it."
-    message = Sentence(_APPROVAL_DROPS, f"{_describe(environment, lost)} {effect}")
+    message = Sentence(_APPROVAL_DROPS, f"{describe_hotfixes(environment, lost)} {effect}")
     fix = _fix(environment, lost, reconcile)
     return Diagnostic(Code.SOURCE_OVERRIDE_ENDED, message, fix, Severity.WARNING, environment.name)
 
 
-def _describe(environment: Environment, lost: Sequence[LostHotfix]) -> str:
+def dropping_hotfixes(reconcile: CommandLine, lost: Sequence[LostHotfix]) -> CommandLine:
+    """Add --drop-hotfix for each hotfix."""
+    # `with_options` would skip the option if the command already names another hotfix.
+    options = (("drop-hotfix", each.commit[:12]) for each in lost)
+    return replace(reconcile, options=(*reconcile.options, *options))
+
+
+def describe_hotfixes(environment: Environment, lost: Sequence[LostHotfix]) -> str:
+    """Say which changes and units a run would undo."""
     sentences = []
     for hotfix in lost:
         sentences.append(f"{environment.name} runs the hotfix {hotfix.commit[:12]}.")
@@ -91,9 +99,7 @@ def _describe(environment: Environment, lost: Sequence[LostHotfix]) -> str:
 
 
 def _fix(environment: Environment, lost: Sequence[LostHotfix], reconcile: CommandLine) -> str:
-    # `with_options` would skip the option if the command already names another hotfix.
-    options = (("drop-hotfix", each.commit[:12]) for each in lost)
-    dropping = replace(reconcile, options=(*reconcile.options, *options))
+    dropping = dropping_hotfixes(reconcile, lost)
     also = " and end the rollback" if reconcile.has("end-rollback") else ""
     if not any(each.missing for each in lost):  # No one can merge a commit that is gone.
         return Sentence(f"check that the source has the hotfix's changes; to deploy it{also}, run ", dropping)

@@ -14,6 +14,7 @@ from nyl.core.structs import replace
 from nyl.engine.rules.run_options import RunOptions, with_run_options
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit, SourceOverride
+from nyl.state.model.snapshot import StateSnapshot
 
 
 class KeptVersion(Struct, frozen=True):
@@ -23,6 +24,8 @@ class KeptVersion(Struct, frozen=True):
     is_paused: bool
     is_complete: bool
     """Whether it applies to every unit. Otherwise, a repair must select its unit."""
+    is_frozen_release: bool = False
+    """Whether it is an ordinary release, which stays deployed only because of a freeze."""
 
 
 def kept_version(
@@ -57,6 +60,16 @@ def deployed_version(environment: Environment, override: SourceOverride) -> Kept
     return kept_version(environment, override) or hotfix
 
 
+def frozen_version(snapshot: StateSnapshot, source_commit: str) -> KeptVersion | None:
+    """Return the release from which a repair runs during a freeze, or None if `source_commit` has no other changes."""
+    settled = snapshot.settled
+    if settled is None:  # Each unit runs from its own commit, as after an urgent change with --unit.
+        return KeptVersion(source_commit, is_paused=False, is_complete=False, is_frozen_release=True)
+    if settled.source_commit == source_commit:
+        return None
+    return KeptVersion(settled.source_commit, is_paused=False, is_complete=True, is_frozen_release=True)
+
+
 def kept_hotfix(environment: Environment, override: SourceOverride | None) -> str | None:
     """Return the commit that repairs keep in an environment that is not paused."""
     kept = kept_version(environment, override)
@@ -76,8 +89,8 @@ def with_kept_version(repair: Diagnostic, environment: str, kept: KeptVersion) -
     commit = kept.commit[:12]
     options = RunOptions(commit, has_units=not kept.is_complete, no_destroy=kept.is_paused)
     [changed] = with_run_options([repair], environment, options)
-    # A pause has its own alert.
-    if kept.is_paused or changed.fix == repair.fix:
+    # A pause and a freeze have their own alerts.
+    if kept.is_paused or kept.is_frozen_release or changed.fix == repair.fix:
         return changed
     return replace(changed, fix=Sentence(changed.fix, f"; this keeps the hotfix {commit}"))
 

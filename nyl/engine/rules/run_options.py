@@ -33,6 +33,8 @@ class RunOptions(Struct, frozen=True):
     no_destroy: bool = False
     ends_rollback: bool = False
     dropped_hotfixes: tuple[str, ...] = ()
+    freeze_reason: str | None = None
+    """The --reason with which the run has passed a freeze."""
 
 
 def with_run_options(
@@ -69,6 +71,8 @@ def _adapt_command(environment: str, options: RunOptions, unit: str | None, line
     line = line.with_options(
         no_destroy=options.no_destroy, end_rollback=options.ends_rollback, drop_hotfix=options.dropped_hotfixes
     )
+    if options.freeze_reason:
+        line = line.with_options(ignore_freeze=True, reason=shlex.quote(options.freeze_reason))
     return _add_limits(line, options, unit)
 
 

@@ -44,6 +44,7 @@ from nyl.report.markdown.workflow_approvals import from_branch, workflow_name
 _OPERATIONS = {
     ("hold",): "hold",
     ("resume",): "resume",
+    ("unfreeze",): "unfreeze",
     ("recover",): "recover",
     ("recover", "retry"): "recover",
     ("recover", "accept"): "recover-accept",
@@ -66,7 +67,7 @@ For example, `nyl recover --unit db --retry` has the key `("recover", "retry")`.
 """
 _OPERATE_INPUTS = frozenset({"unit", "reason", "approve"})
 """The options that `nyl-operate` takes as inputs, whichever operation it runs."""
-_PROMOTE_INPUTS = frozenset({"path", "revision", "reason", "allow-rejected"})
+_PROMOTE_INPUTS = frozenset({"path", "revision", "reason", "allow-rejected", "ignore-freeze"})
 _APPROVING_OPTIONS = frozenset({"approve", "allow-teardown", "allow-teardown-of"})
 _ROLLBACK_INPUTS = frozenset({"unit", "revision", "reason", "dry-run"})
 COMMANDS_WITH_SOURCE = ("plan", "reconcile")
@@ -122,6 +123,11 @@ class WorkflowChooser:
             return self._promote(line)
         if line.name == "rollback":
             return self._rollback(line, options)
+        if "ignore-freeze" in options:
+            # Only the operations `deploy` and `reapply` pass a freeze. They need no option for that.
+            if not options & {"source", "reapply"}:
+                return None
+            options -= {"ignore-freeze", "reason"}
         # These options are meant to replace a rollback or a hotfix. A workflow does that only with an approval.
         if options & {"end-rollback", "drop-hotfix"} and approve_url(self.context):
             return self._approve(line)

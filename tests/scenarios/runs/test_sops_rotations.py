@@ -209,12 +209,32 @@ def deploy_hotfix(world):
     return "NYL-HOTFIX-UNMERGED", 3
 
 
+def freeze(world):
+    world.nyl("freeze", "-e", "dev", "--reason", "Audit")
+    web(world, 2).commit()
+    return "NYL-ENVIRONMENT-FROZEN", 1
+
+
+def pass_freeze_with_another_unit(world):
+    stop = freeze(world.unit("other", arguments=["2"]))
+    world.reconcile("--unit", "other", "--ignore-freeze", "--reason", "Urgent")
+    return stop
+
+
+def freeze_after_rollback(world):
+    _, version = roll_back(world)
+    world.nyl("freeze", "-e", "dev", "--reason", "Audit")
+    return "NYL-ENVIRONMENT-FROZEN", version
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("incident", [roll_back, roll_back_web, deploy_hotfix])
+@pytest.mark.parametrize(
+    "incident", [roll_back, roll_back_web, deploy_hotfix, freeze, pass_freeze_with_another_unit, freeze_after_rollback]
+)
 @pytest.mark.parametrize(
     ("command", "is_manual"), [("reconcile", False), ("reconcile", True), ("plan", False), ("status", False)]
 )
-def test_the_printed_rotation_keeps_a_rollback_or_a_hotfix(world, incident, command, is_manual):
+def test_the_printed_rotation_keeps_a_rollback_a_hotfix_or_a_freeze(world, incident, command, is_manual):
     (manual(world) if is_manual else world).unit("other").initialise().reconcile()
     stop, version = incident(world)
     rotate(world)

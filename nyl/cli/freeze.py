@@ -1,0 +1,98 @@
+"""The `nyl freeze` and `nyl unfreeze` commands."""
+
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING
+
+import click
+
+from nyl.cli.lazy import examples
+from nyl.cli.shared.options import (
+    author_option,
+    optional_environment_option,
+    output_option,
+    reason_option,
+    single_option,
+    text_value,
+    wait_lease_option,
+)
+
+if TYPE_CHECKING:
+    from nyl.core.clock import Instant
+    from nyl.core.exits import Exit
+    from nyl.git.config import Identity
+
+_LONGEST_DURATION = timedelta(days=36_500)
+"""A longer one could end after the year 9999, which the state cannot store."""
+
+
+def _end_value(text: str) -> "Instant | timedelta":
+    from nyl.core.clock import Instant, parse_duration
+
+    try:
+        if "-" not in text:
+            return min(parse_duration(text), _LONGEST_DURATION)
+        moment = datetime.fromisoformat(text)
+        # A laptop and a runner would read a time without a zone differently.
+        if moment.tzinfo is not None:
+            return Instant.parse(moment.astimezone(UTC).isoformat())
+    except (ValueError, OverflowError):
+        pass
+    raise click.BadParameter(f"{text!r} is not a duration such as 3d, or a time with its zone: 2027-01-08T09:00+01:00.")
+
+
+@click.command("freeze", epilog=examples("nyl freeze -e prod --reason 'Year-end close' --until 3d"))
+@optional_environment_option
+@single_option("--reason", type=text_value, default="", metavar="TEXT", help="Reason to show and record.  [required]")
+@single_option(
+    "--until",
+    type=_end_value,
+    metavar="TIME",
+    help="End of the freeze, such as 3d or 2027-01-08T09:00+01:00.  [default: until `nyl unfreeze`]",
+)
+@wait_lease_option
+@author_option
+@output_option
+def command(
+    environment: str,
+    reason: str,
+    until: "Instant | timedelta | None",
+    wait_lease: timedelta | None,
+    author: "Identity | None",
+    output: str,
+) -> "Exit":
+    """Stop an environment's deployments and promotions until a given time or `nyl unfreeze`.
+
+    For an urgent change, pass --ignore-freeze and --reason to `nyl reconcile` or `nyl promote`. `nyl rollback`,
+    `nyl teardown` and `nyl recover` still work. A second freeze replaces the reason and the end.
+
+    To stop only some units, use `nyl hold`.
+    """
+    if not reason.strip():
+        raise click.UsageError("A freeze requires --reason TEXT.")
+    from nyl.cli.shared.invocation import run_state_operation
+    from nyl.engine.commands.freeze import freeze
+    from nyl.engine.run.state_operations import StateOperation
+
+    operation = StateOperation("freeze", environment, author, wait_lease)
+    return run_state_operation(operation, lambda workspace: freeze(workspace, operation, reason, until), output)
+
+
+@click.command("unfreeze", epilog=examples("nyl unfreeze -e prod"))
+@optional_environment_option
+@reason_option
+@wait_lease_option
+@author_option
+@output_option
+def unfreeze_command(
+    environment: str, reason: str | None, wait_lease: timedelta | None, author: "Identity | None", output: str
+) -> "Exit":
+    """End an environment's freeze. The next reconcile deploys the changes that have waited.
+
+    A unit's hold remains until `nyl resume --unit`, and a rollback's pause until `nyl reconcile --end-rollback`.
+    """
+    from nyl.cli.shared.invocation import run_state_operation
+    from nyl.engine.commands.freeze import unfreeze
+    from nyl.engine.run.state_operations import StateOperation
+
+    operation = StateOperation("unfreeze", environment, author, wait_lease)
+    return run_state_operation(operation, lambda workspace: unfreeze(workspace, operation, reason or ""), output)
