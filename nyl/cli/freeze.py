@@ -40,7 +40,7 @@ def _end_value(text: str) -> "Instant | timedelta":
     raise click.BadParameter(f"{text!r} is not a duration such as 3d, or a time with its zone: 2027-01-08T09:00+01:00.")
 
 
-@click.command("freeze", epilog=examples("nyl freeze -e prod --reason 'Year-end close' --until 3d"))
+@click.command("freeze", epilog=examples("nyl freeze -e dev --reason 'Year-end close' --until 3d"))
 @optional_environment_option
 @single_option("--reason", type=text_value, default="", metavar="TEXT", help="Reason to show and record.  [required]")
 @single_option(
@@ -77,7 +77,7 @@ def command(
     return run_state_operation(operation, lambda workspace: freeze(workspace, operation, reason, until), output)
 
 
-@click.command("unfreeze", epilog=examples("nyl unfreeze -e prod"))
+@click.command("unfreeze", epilog=examples("nyl unfreeze -e dev"))
 @optional_environment_option
 @reason_option
 @wait_lease_option

@@ -100,6 +100,8 @@ nyl rollback -e prod --revision v1.4.0
 _RECOVER = """
 nyl hold -e dev --unit database --reason 'Restoring a backup'
 nyl resume -e dev --unit database
+nyl freeze -e dev --reason 'Year-end close' --until 3d
+nyl unfreeze -e dev
 touch ../broken
 nyl reconcile -e dev --unit migrate --reapply --approve migrate --reason Again  # exits 3
 nyl recover -e dev --unit migrate --unchanged --reason 'Checked the schema'

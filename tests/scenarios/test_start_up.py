@@ -63,6 +63,7 @@ _ARGUMENTS = {
     "attest": "--name qa --result pass",
     "hold": "--unit database",
     "resume": "--unit database",
+    "freeze": "--reason test --until 3d",
     "exec": "--unit database -- version",
     "force-unlock": "--unit database lock-id",
     "lease break": "--reason test",

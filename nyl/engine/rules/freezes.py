@@ -52,7 +52,7 @@ def freeze_warning(environment: str, freeze: Freeze) -> Diagnostic:
     return Diagnostic(Code.ENVIRONMENT_FROZEN, _describe(environment, freeze), fix, Severity.WARNING, environment)
 
 
-def frozen_error(environment: str, freeze: Freeze, retry: Phrase, other_stops: str = "") -> NylError:
+def frozen_error(environment: str, freeze: Freeze, retry: CommandLine | Phrase, other_stops: str = "") -> NylError:
     """Build the error of a command that a freeze stops.
 
     `retry` is the command with every option that it lacks. If those also end a pause or drop a hotfix, `other_stops`

@@ -24,8 +24,11 @@ def test_the_first_job_only_assumes_the_promotion():
 def test_the_second_job_repeats_its_comparison_under_the_lease():
     promote = rules.promoting_inputs(SECOND_JOB, ROLLBACK, PROMOTION)
     reconcile = rules.applying_inputs(SECOND_JOB, ROLLBACK)
-    assert promote.arguments == ("--state-revision=abc", "--expect-sequence=3", "--wait-lease=30m")
-    assert reconcile.arguments == ("--source=good", "--unit=app", "--planned-against=bad", "--wait-lease=30m")
+    assert promote.arguments == ("--state-revision=abc", "--expect-sequence=3", "--ignore-freeze", "--wait-lease=30m")
+    assert (
+        " ".join(reconcile.arguments)
+        == "--source=good --unit=app --planned-against=bad --ignore-freeze --wait-lease=30m"
+    )
     assert reconcile.require_review
 
 

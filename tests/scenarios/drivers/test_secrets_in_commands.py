@@ -29,7 +29,7 @@ WITHOUT_UNIT_TOOLS = {
     *(f"state {name}" for name in ("init", "forget", "move", "delete", "show", "check", "publish", "reset")),
     *("render", "diff", "apply", "render-tree", "diff-tree", "publish-tree", "vendor"),
     *("hooks install", "hooks uninstall", "hooks status", "github check", "comment upsert"),
-    *("schema", "help", "version"),
+    *("freeze", "unfreeze", "schema", "help", "version"),
 }
 """A new command either gets a step in the test, or belongs here. `nyl action` has `action/test_canary.py`, and
 `nyl diff` and `nyl diff-tree` have `kubernetes/test_secret_data.py`."""

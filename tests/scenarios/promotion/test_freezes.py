@@ -169,11 +169,11 @@ def test_a_rollback_passes_and_one_command_ends_its_pause(deployed: World) -> No
 
 def test_the_printed_command_deploys_the_hotfix_and_later_drops_it(frozen: World) -> None:
     frozen.git("checkout", "-b", "hotfix", "HEAD^")
-    release(frozen, "hotfix").commit(branch="hotfix")
+    frozen.unit("other", script=": hotfix").commit(branch="hotfix")
     frozen.git("checkout", "main")
     stopped = frozen.nyl("reconcile", "-e", "dev", "--source", "hotfix", exits=2)
     frozen.nyl(*printed(stopped.stderr, "reconcile"))
-    assert live(frozen) == "hotfix"
+    assert (frozen.ran(), live(frozen)) == (["other"], "v1")
 
     stopped = frozen.nyl("reconcile", "-e", "dev", exits=2)
     assert "runs the hotfix" in " ".join(stopped.stderr.split())
