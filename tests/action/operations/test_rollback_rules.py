@@ -25,10 +25,8 @@ def test_the_second_job_repeats_its_comparison_under_the_lease():
     promote = rules.promoting_inputs(SECOND_JOB, ROLLBACK, PROMOTION)
     reconcile = rules.applying_inputs(SECOND_JOB, ROLLBACK)
     assert promote.arguments == ("--state-revision=abc", "--expect-sequence=3", "--ignore-freeze", "--wait-lease=30m")
-    assert (
-        " ".join(reconcile.arguments)
-        == "--source=good --unit=app --planned-against=bad --ignore-freeze --wait-lease=30m"
-    )
+    limits = ("--planned-against=bad", "--ignore-freeze", "--wait-lease=30m")
+    assert reconcile.arguments == ("--source=good", "--unit=app", *limits)
     assert reconcile.require_review
 
 
