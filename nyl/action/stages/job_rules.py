@@ -115,7 +115,8 @@ def _undeclared_influence(earlier: Units | None, later: Units | None, has_work: 
 def jobs_after(plan: EarlyPlan) -> Jobs:
     """Return the jobs that remain after an early plan. Only a complete and usable plan replaces the plan job.
 
-    A plan with a held or blocked unit is usable, but not up to date. Its apply job fails, which stops the later stages.
+    A plan with a blocked unit, or a held change that a later stage could deploy, is usable, but not up to date. Its
+    apply job fails, which stops the later stages.
     """
     has_failed = plan.exit not in (Exit.OK, Exit.WAITING)  # units that wait are no failure
     if has_failed or plan.has_unplanned_units or plan.is_superseded or not plan.fits_summary:

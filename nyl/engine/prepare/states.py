@@ -169,6 +169,15 @@ class States(Struct, dict=True):
                     found[environment.name] = error
         return found
 
+    def snapshots(self, environments: Iterable[Environment]) -> dict[str, StateSnapshot]:
+        """Like `read_all`, but raise the first error."""
+        found = {}
+        for name, result in self.read_all(environments).items():
+            if isinstance(result, NylError):
+                raise result
+            _store, found[name] = result
+        return found
+
     def snapshot_at(self, name: str, location: StateLocation) -> StateSnapshot:
         """Read a state, and raise NYL-STATE-FOREIGN if it belongs to another project."""
         store = self.open_unchecked_at(name, location)

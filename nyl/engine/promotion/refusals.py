@@ -20,6 +20,8 @@ from nyl.core.text import enumerated
 from nyl.engine.promotion.requirements import Requirements, describe_rejection, missing_evidence, retest_fix
 from nyl.engine.promotion.search import Search
 from nyl.engine.promotion.states import SettledVersion, unsettled_reason
+from nyl.engine.rules.overtaking import holds_to_add
+from nyl.engine.rules.rollback_choice import run_steps
 from nyl.engine.rules.stages import unrecorded_commit_fix
 from nyl.engine.rules.versions import FailedAttestation, Rejection, RolledBack
 from nyl.project.resources import EvidenceLevel, PromotionPath
@@ -77,6 +79,12 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
         can_retest = failed_in_source and not source_has_moved_on
         first_fix = retest_fix(source, version, rejections) if can_retest else choose_another
         return _rejection_code(rejections), Sentence(first_fix, "; ", _override_fix(search, commit))
+    if overtaken := search.overtaken_holds(version):
+        resume = command("resume", source, unit=list(overtaken))
+        fix = Sentence("to deploy the held change, ", run_steps([resume, command("reconcile", source)]))
+        if holds := holds_to_add(overtaken):
+            fix = Sentence("to promote only the other changes, first ", run_steps(holds), "; ", fix)
+        return Code.PROMOTE_NO_EVIDENCE, fix
     evidence_level = search.requirements.level
     if evidence_level is EvidenceLevel.ATTESTED and not version.declared:  # The version declares no attestations.
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)

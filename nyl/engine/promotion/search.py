@@ -11,6 +11,7 @@ The first request is *automatic*, because it names no version. v3 qualifies unle
 * It *goes back*: its commit is older than that of v2.
 * It is *rejected*: it has failed a test in dev or in an environment before dev, or prod has rolled back from it.
 * It lacks the *evidence* that the path requires: attestations and soak time.
+* It *overtakes* a hold: dev has held back its change to a unit that prod would deploy.
 * It is *undone*: dev has since returned to an older commit, or reverted a change of v3.
 
 A `SettledVersion` is one deployment in dev. Its ID is `desired_commit`, a commit of dev's state, which a record stores
@@ -38,6 +39,7 @@ from nyl.engine.promotion.requirements import (
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledVersion, SettledVersions
 from nyl.engine.promotion.values import available_values
+from nyl.engine.rules import overtaking
 from nyl.engine.rules.versions import (
     FailedAttestation,
     Rejection,
@@ -186,9 +188,22 @@ class Search(Struct, frozen=True, dict=True):
         all_failures = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(version))
         drifts = version.drifts if self.requirements.soak_time else ()  # Drift matters only for the soak time.
         reasons += missing_evidence(version, replace(self.requirements, ignored=all_failures), self.now, drifts)
+        reasons += [f"{source} has held back its change to {unit}" for unit in self.overtaken_holds(version)]
         if not reasons and is_automatic and self.undone_message(version):
             return (f"{source} has since undone it",)
         return tuple(reasons)
+
+    def overtaken_holds(self, version: SettledVersion) -> overtaking.Overtaken:
+        """Return the units whose change the source has held back in a version, and which the target could deploy."""
+        if self.histories is None or not version.held_changes:
+            return {}
+        project = self.histories.workspace.worktree
+        source = self.path.from_environment
+        target = self.path.to_environment
+        # The source's other targets only show whether a unit is meant for one of them, which needs no state.
+        others = project.environments.keys() & {path.to_environment for path in project.paths_from(source)}
+        states = {**dict.fromkeys(others), target: self.histories.log(target).states.snapshot}
+        return overtaking.overtaken_holds(version.held_changes, source, project, states, later=[target])
 
     def later_rejections(self, record: PromotionRecord) -> tuple[Rejection, ...]:
         """Return the rejections of a record's version since it was promoted."""

@@ -30,6 +30,7 @@ from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestation_status import document_reports, environment_attestation_names
 from nyl.engine.rules.drift import DRIFTED
+from nyl.engine.rules.overtaking import runs_held_version
 from nyl.project.resources import Environment
 from nyl.state.model import renaming
 from nyl.state.model.attestations import (
@@ -196,6 +197,8 @@ def unsettled_reason(states: SettledVersions) -> str:
     units = enumerated(f"{unit} ({problem})" for unit, problem in problems.items() if problem)
     if units:
         return f"These units of {snapshot.environment} are not current: {units}."
+    if held := [unit for unit in record.ownership if snapshot.desired[unit].hold]:
+        return f"Environment {snapshot.environment} needs a complete reconcile, and holds {enumerated(held)}."
     # No unit has a problem, but `settled` is missing. A reconcile records it only if the Environment itself declares
     # attestations, or the commit declares a PromotionPath from it. The message calls that PromotionPath "the path".
     return f"Environment {snapshot.environment} needs a complete reconcile of a commit that declares the path."
@@ -365,6 +368,14 @@ class SettledVersion:
         return _declared(self.record, documents)
 
     @cached_property
+    def held_changes(self) -> tuple[str, ...]:
+        """The held units whose changes at the version's commit were not deployed."""
+        reader = self._states.reader
+        files = reader.files(self._desired, self.record.ownership)[FileRole.DESIRED]
+        documents = reader.read_many(codec.DESIRED_UNIT, files, containing=b"pending")
+        return tuple(sorted(unit for unit, each in documents.items() if each.hold and each.hold.pending))
+
+    @cached_property
     def unit_attestations(self) -> Mapping[str, Attestations]:
         """Each unit's last attestation document before the version's end, unless it tested another receipt."""
         reader = self._states.reader
@@ -437,7 +448,7 @@ def _stored_problem(snapshot: StateSnapshot, unit: str) -> str | None:
     observed = snapshot.observed.get(unit)
     if observed and observed.condition:
         return observed.condition.state.value
-    if desired and desired.hold:
+    if desired and desired.hold and not runs_held_version(desired, observed):
         return "held"
     if not (desired and observed and observed.receipt):
         return "not deployed"

@@ -26,7 +26,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended
 from nyl.engine.execution.run_rows import dead_run_row, finished_row, with_stopped_plan
 from nyl.engine.execution.unit_reports import condition_stop
-from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
+from nyl.engine.model.results import Action, HeldUnit, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.removal.deletions import Deletions
 from nyl.engine.rules.conditions import hold_stop
@@ -211,9 +211,10 @@ def decided_row(deletions: Deletions, name: str, verdict: Result | Action | Unit
     decision = deletions.record.decisions[name]
     document = deletions.record.documents[name]
     stop = decision.stop
+    row = UnitReport(name, document.unit.kind, verdict, detail=detail, run=deletions.run_of(name), stop=stop)
     if decision.status is TeardownStatus.HELD:
         stop = replace(_hold_stop(deletions, name), defers_teardown=True)
-    row = UnitReport(name, document.unit.kind, verdict, detail=detail, run=deletions.run_of(name), stop=stop)
+        row = replace(row, stop=stop, hold=HeldUnit(is_pending=True))
     is_torn_down = deletions.record.effects.get(name) is LeavingEffect.TEARDOWN and not deletions.never_ran(name)
     if is_torn_down and (command := _teardown_command(document)):
         return replace(row, teardown_command=command, teardown_commit=document.source_commit)
@@ -225,7 +226,8 @@ def undecided_row(
 ) -> UnitReport:
     """Build the row of a tombstone, or of a held unit that is not deployed."""
     stop = _hold_stop(deletions, name) if is_held else None
-    return UnitReport(name, deletions.kind_of(name), verdict, run=deletions.run_of(name), stop=stop)
+    hold = HeldUnit(is_pending=False) if is_held else None
+    return UnitReport(name, deletions.kind_of(name), verdict, run=deletions.run_of(name), stop=stop, hold=hold)
 
 
 def _hold_stop(deletions: Deletions, name: str) -> Stop:

@@ -86,7 +86,7 @@ def test_the_forms_in_the_comment_move_a_root_without_replacing_its_resources(wo
 
     declare_ledger(world, "payments", environment="prod")
     assert github.propose(), github.log
-    assert not github.merge()
+    assert github.merge(), github.log
     assert "NYL-UNIT-HELD" in github.log
     operate("state-move", "payments")
     operate("resume", "payments")

@@ -141,7 +141,7 @@ def test_a_merge_starts_jobs_only_where_there_is_work(world, github):
     assert world.ran() == ["app"] * 3
 
     world.nyl("hold", "-e", "staging", "--unit", "app", "--reason", "Incident")
-    versions(world, "3", "3", "4").commit(push=False)
+    versions(world, "3", "4", "4").commit(push=False)
     assert (github.merge(), github.started) == (False, [FIRST, "Reconcile staging"]), github.log
 
 
@@ -176,7 +176,7 @@ def test_environments_with_separate_credentials_are_planned_in_parallel(world, g
     assert (github.merge(), github.started) == (True, [*first, "Reconcile production"]), github.log
 
     world.nyl("hold", "-e", "dev", "--unit", "app", "--reason", "Incident")
-    versions(world, "1", "1", "3").commit(push=False)
+    versions(world, "3", "1", "3").commit(push=False)
     assert (github.merge(), github.started) == (False, [*first, "Reconcile dev"]), github.log
 
 

@@ -52,11 +52,9 @@ def test_a_new_source_commit_is_one_desired_commit_that_keeps_since(world):
     ]
 
 
-@pytest.mark.parametrize("cause", ["failure", "approval", "hold", "unselected", "worktree", "local"])
+@pytest.mark.parametrize("cause", ["failure", "approval", "unselected", "worktree", "local"])
 def test_an_incomplete_or_unreproducible_run_removes_settled(world, cause):
     deploy(world)
-    if cause == "hold":
-        world.nyl("hold", "-e", "dev", "--unit", "web")
     spec = {"failure": {"script": "exit 1"}, "approval": {"approval": "manual"}}.get(cause, {})
     world.unit("web", arguments=["2"], idempotent=True, **spec).unit("docs", idempotent=True).commit()
     options = {"unselected": ["--unit", "docs"], "worktree": ["--worktree"], "local": ["--local", "--approve-all"]}.get(
@@ -184,5 +182,5 @@ def test_a_hold_does_not_hide_a_failed_attestation(world):
     world.nyl("hold", "-e", "dev", "--unit", "web")
     world.commit()
     world.reconcile(exits=2)
-    assert settled(world) is None
+    assert results(states(world)[0])["qa"] == "fail"
     assert "NYL-ATTESTATION-FAILED" in world.report("status", "-e", "dev", exits=2).codes
