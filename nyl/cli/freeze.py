@@ -69,12 +69,15 @@ def command(
     """
     if not reason.strip():
         raise click.UsageError("A freeze requires --reason TEXT.")
+    from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.freeze import freeze
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("freeze", environment, author, wait_lease)
-    return run_state_operation(operation, lambda workspace: freeze(workspace, operation, reason, until), output)
+    return run_state_operation(
+        operation, lambda workspace: freeze(workspace, with_reviewers(workspace, operation), reason, until), output
+    )
 
 
 @click.command("unfreeze", epilog=examples("nyl unfreeze -e dev"))
@@ -90,9 +93,12 @@ def unfreeze_command(
 
     A unit's hold remains until `nyl resume --unit`, and a rollback's pause until `nyl reconcile --end-rollback`.
     """
+    from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.freeze import unfreeze
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("unfreeze", environment, author, wait_lease)
-    return run_state_operation(operation, lambda workspace: unfreeze(workspace, operation, reason or ""), output)
+    return run_state_operation(
+        operation, lambda workspace: unfreeze(workspace, with_reviewers(workspace, operation), reason or ""), output
+    )

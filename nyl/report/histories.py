@@ -106,6 +106,8 @@ def _results_text(transition: PastTransition, unit: str | None) -> str:
     """Describe what a transition did, such as `web/smoke=pass` or `1 executed (web); waived cost for web`."""
     if attestation := transition.attestation:
         return f"{attestation.get('unit', 'environment')}/{attestation['name']}={attestation['result']}"
+    if transition.operation == "freeze":
+        return f"frozen until {transition.until}" if transition.until else "frozen"
     results = transition.results.get(unit, "") if unit else _named_counts(transition.results)
     for name, policies in (transition.waived or {}).items():
         if unit in (None, name):

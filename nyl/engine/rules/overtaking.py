@@ -22,6 +22,7 @@ from nyl.engine.model.results import AttestationStatus
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestation_status import unit_attestation_reports
 from nyl.engine.rules.lifecycle import is_tombstone
+from nyl.engine.rules.rollback_holds import has_restored_version, is_rolled_back_unit
 from nyl.project.loading.discovery import Project
 from nyl.state.model.attestations import declared_names
 from nyl.state.model.documents import DesiredUnit, ObservedUnit
@@ -104,9 +105,8 @@ def runs_held_version(document: DesiredUnit, observed: ObservedUnit | None) -> b
         return False
     if observed.condition is not None or observed.repair is not None or has_attempt(document, observed):
         return False
-    # A rollback writes its hold before it runs the unit. It also holds forward-only readers, which it never runs.
-    awaits_rollback = document.hold.restores is not None and not document.spec.get("forwardOnly")
-    if awaits_rollback and observed.receipt.finished_at < document.hold.at:
+    # A rollback writes its hold before it runs the unit.
+    if is_rolled_back_unit(document) and not has_restored_version(document, observed):
         return False
     return observed.receipt.execution_key == document.execution_key
 

@@ -77,6 +77,32 @@ def test_the_other_units_keep_deploying_until_the_fix_is_resumed(tmp_path, sourc
 
 
 @long
+@pytest.mark.parametrize("source", ["branch", "promotion"])
+def test_it_passes_a_freeze_and_keeps_it(tmp_path, source):
+    world = broken(tmp_path, source)
+    world.nyl("freeze", "-e", "prod", "--reason", "Audit", "--until", "2099-01-08T09:00+01:00")
+
+    world.roll_back(*MAILER)
+
+    assert world.both() == "v1 v2"
+    assert "NYL-ENVIRONMENT-FROZEN" in world.status().codes
+    assert "frozen until 2099-01-08T08:00:00Z; Audit" in world.nyl("history", "-e", "prod").stdout
+
+
+@long
+def test_its_plan_lists_only_the_commits_of_the_unit(tmp_path):
+    world = Services(tmp_path).services(mailer="v1", portal="v1").declare()
+    (world.project / "README").write_text("Unrelated")
+    world.commit("Add a README")
+    world.services(mailer="v2").release()
+
+    plan = world.nyl("rollback", "-e", "prod", *MAILER, "--dry-run")
+
+    assert "Removes 1 commit in mailer" in plan.stdout
+    assert "Add a README" not in plan.stdout
+
+
+@long
 def test_the_status_its_page_and_a_plan_show_the_rollback(tmp_path):
     world = broken(tmp_path)
     world.roll_back(*MAILER, "--reason", "Mails are empty")
@@ -309,7 +335,7 @@ def test_a_rotation_reruns_the_restored_version(tmp_path):
     world = rolled_back_login(tmp_path, redeploy=True)
     assert world.report("plan", "-e", "dev", exits=WAITS).verdicts("dev")["web"] != "held"
 
-    assert HELD in world.reconcile(exits=2).codes
+    assert HELD in world.reconcile().codes
 
     assert passwords.live(world) == ("new-password", 1)
     assert world.reconcile(exits=WAITS).verdicts("dev") == {"db": "current", "web": "held"}
