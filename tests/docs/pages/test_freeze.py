@@ -8,7 +8,7 @@ def test_the_urgent_change_deploys_only_its_unit(tmp_path):
     world = World(tmp_path)
     world.environment("prod").unit("portal").unit("mailer").initialise("prod").reconcile("-e", "prod")
     world.unit("portal", script=": v2").unit("mailer", script=": v2").forget().commit()
-    run_script(code_block("docs/operations/freeze.md", "nyl freeze"), world.project, world.environ)
+    run_script(code_block("docs/operations/services.md", "nyl freeze"), world.project, world.environ)
     assert world.ran() == ["portal"]
     world.reconcile("-e", "prod")
     assert world.ran() == ["portal", "mailer"]
