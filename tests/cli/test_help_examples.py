@@ -94,6 +94,7 @@ nyl get states -e staging --limit 5
 nyl get promotions -e staging
 """
 _ROLLBACK = """
+nyl rollback -e prod --unit mailer
 nyl rollback -e prod
 nyl rollback -e prod --revision v1.4.0
 """
@@ -244,9 +245,10 @@ def test_the_examples_for_a_deployed_project(tmp_path: Path, script: str) -> Non
 
 @pytest.mark.slow
 def test_the_rollback_examples(world: World) -> None:
-    world.environment("prod").unit("web", arguments=["v1"]).initialise("prod").nyl("reconcile", "-e", "prod")
+    world.environment("prod").unit("web", arguments=["v1"]).unit("mailer", arguments=["v1"])
+    world.initialise("prod").nyl("reconcile", "-e", "prod")
     _run(world, "git tag v1.4.0")
-    world.unit("web", arguments=["v2"]).commit()
+    world.unit("web", arguments=["v2"]).unit("mailer", arguments=["v2"]).commit()
     world.nyl("reconcile", "-e", "prod")
     _run(world, _ROLLBACK.replace("rollback", "rollback --yes"))  # The test has no terminal for the question.
 
