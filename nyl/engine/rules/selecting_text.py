@@ -32,6 +32,7 @@ _MESSAGE = re.compile(
     re.VERBOSE,
 )
 _PIPE_TO_PROGRAM = re.compile(r"\|(?!\s*(?:tee|logger|grep)\b)")
+_FILTER = re.compile(r"\|\s*(grep\b.*)")
 _REDIRECTION = re.compile(r">\s*([^\s>&]+)")
 _CHECK = re.compile(
     rf"""
@@ -56,6 +57,8 @@ def selecting_text(scripts: Iterable[str]) -> str:
     """Return the scripts of one step without their comments, messages, checks and sentences."""
     statements = _statements(scripts)
     actions = [_action_of(statement) for statement in statements if not _is_message(statement)]
+    # In `echo "$db" | grep "$NAME"`, the pattern chooses among resources.
+    actions += [pattern for each in statements if _is_message(each) for pattern in _FILTER.findall(each)]
     stored = [_without_sentences(each) for each in statements if _is_message(each) and _is_read(each, actions)]
     return "\n".join(action for action in (*actions, *stored) if not _is_logged_copy(action, statements, actions))
 

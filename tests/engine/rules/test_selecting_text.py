@@ -39,6 +39,7 @@ SELECTIONS = [
     'log "Removing $NAME"; dropdb "shop-$NAME"',
     '[ "$NAME" = prod ] || dropdb "$NAME"',
     "case $NAME in pr-*) dropdb $NAME;; esac",
+    'for d in *; do if echo "$d" | grep -q -- "-$NAME$"; then rmdir "$d"; fi; done',
     "if dropdb $NAME; then echo done; fi",
     ': "${DB:=shop-$NAME}"',
     'DB="shop-${NAME:?must be set}"',
