@@ -6,8 +6,8 @@ Both jobs do this: the first to fail before the review, and the second because i
 from collections.abc import Collection, Iterator
 
 from nyl.action.github_run import open_workspace
-from nyl.action.stages.stage_checks import not_reached_error
-from nyl.action.stages.stage_facts import earlier_environments, require_deploying_branch
+from nyl.action.stages.stage_checks import ALL_UNITS, not_reached_error
+from nyl.action.stages.stage_facts import check_earlier_stages, earlier_environments, require_deploying_branch
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
@@ -44,10 +44,29 @@ def checked_commit(name: str, revision: str, process: Surroundings) -> str:
     # A hotfix is on another branch, and has no stages to pass.
     tips = remote.current_tips(f"refs/heads/{branch}" if branch else remote.default_pattern)
     # Ancestors count as reached, because a commit that changed nothing is not recorded.
-    if any(map(contains_commit, tips)) and not any(map(contains_commit, _recorded_commits(workspace, name))):
-        pipeline = environment_pipelines(workspace.worktree).get(name)
-        raise not_reached_error(name, commit, is_promoted=is_promoted, pipeline=pipeline)
-    return commit
+    if not any(map(contains_commit, tips)) or any(map(contains_commit, _recorded_commits(workspace, name))):
+        return commit
+    is_checked_out = workspace.head is not None and contains_commit(workspace.head)
+    if not is_promoted and is_checked_out and _waits_only_for_freeze(workspace, name, process):
+        return commit
+    pipeline = environment_pipelines(workspace.worktree).get(name)
+    raise not_reached_error(name, commit, is_promoted=is_promoted, pipeline=pipeline)
+
+
+def _waits_only_for_freeze(workspace: Workspace, name: str, process: Surroundings) -> bool:
+    """Return whether the checked-out commit has passed the earlier stages, and a freeze keeps it from the environment.
+
+    No merge's job can then record the commit, so an urgent change would otherwise have no way in.
+    """
+    if state_of(workspace, name).read().freeze_at(workspace.clock.now()) is None:
+        return False
+    try:
+        check_earlier_stages(name, ALL_UNITS, process)
+    except NylError as error:
+        if error.diagnostic.code is not Code.ACTION_INPUT:
+            raise
+        return False
+    return True
 
 
 def check_units(name: str, commit: str, units: Collection[str], process: Surroundings) -> None:

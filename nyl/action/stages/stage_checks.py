@@ -17,7 +17,7 @@ from nyl.engine.model.results import Report
 from nyl.engine.model.unit_graph import UnitGraph
 from nyl.project.resources import Environment
 
-_ALL_UNITS = "*"
+ALL_UNITS = "*"
 _SKIP_ADVICE = "to bypass the earlier stages, set its input `skip`, which also deploys any change that failed there"
 
 
@@ -60,7 +60,7 @@ def check_changes_passed(environment: str, unit: str, status: Report, branch: st
             NylError(each.code, each.message, each.fix, environment=environment) for each in target.diagnostics
         )
     changed = [row.unit for row in target.units if row.receipt != "current"]
-    if unit != _ALL_UNITS:
+    if unit != ALL_UNITS:
         unit_and_dependencies = _with_dependencies(unit, target.graph)
         changed = [name for name in changed if name in unit_and_dependencies]
     if changed:

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.scenarios.action.test_deploy_operation import live, release, summary
+from tests.scenarios.action.test_deploy_operation import live, release, start, summary
 from tests.scenarios.action.test_rollback_operation import first_release, promote, roll_back, ship
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
@@ -44,6 +44,16 @@ def test_an_approved_merge_fails_but_a_deployment_and_a_rollback_pass(world, git
     assert (roll_back(github), live(world)) == (True, "v2"), github.log
     assert follow(github, stopped, "or end it with"), github.log
     assert "NYL-ENVIRONMENT-FROZEN" not in world.report("status", "-e", "production", exits=None).codes
+
+
+def test_the_printed_deployment_passes_the_freeze_of_a_later_stage(world, github):
+    start(release(world.environment("staging").environment("production"), "v1"), "staging", "production")
+    world.reconcile("-e", "staging", "-e", "production")
+    freeze(github, "production")
+    release(world, "v2").commit(push=False)
+    assert (github.merge(), live(world)) == (False, "v1")
+
+    assert (follow(github, summary(github), "for an urgent change"), live(world)) == (True, "v2"), github.log
 
 
 def test_a_promotion_passes_with_its_checkbox_and_a_rollback_without(world, github):
