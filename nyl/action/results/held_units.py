@@ -5,7 +5,7 @@ passes, and prod follows. If the merge also changes `mailer`, the step passes on
 request's plan says beforehand if its merge would stop.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
@@ -13,13 +13,13 @@ from nyl.action.github_run import checked_out_proposal, open_workspace
 from nyl.action.inputs import ActionInputs, Command
 from nyl.action.report_context import markdown_context
 from nyl.action.results.waiting_repairs import are_tolerated
-from nyl.action.stages.stage_facts import holds_overtaken_later
+from nyl.action.stages.stage_facts import holds_overtaken_later, rolled_back_units
 from nyl.action.stages.stage_rules import environments_after
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.core.system import Surroundings
 from nyl.core.text import enumerated
-from nyl.engine.model.results import Result
+from nyl.engine.model.results import Action, Result
 from nyl.engine.rules.overtaking import Overtaken, holds_to_add
 from nyl.report.documents import Document
 from nyl.report.markdown.budget import joined
@@ -79,9 +79,19 @@ def _waiting_repairs(section: Document) -> list[str]:
 def _merge_alerts(document: Document, process: Surroundings) -> str:
     alerts = []
     for environment, section in document["environments"].items():
-        if overtaken := holds_overtaken_later(environment, section.get("heldChanges", ()), None, process):
-            alerts.append(_stop_alert(environment, overtaken, process))
+        overtaken = holds_overtaken_later(environment, section.get("heldChanges", ()), None, process)
+        # A reconcile passes a rollback's hold if the later environments have already deployed the change.
+        deployed = [unit for unit, later in overtaken.items() if _is_up_to_date(unit, later, document)]
+        passing = rolled_back_units(environment, deployed, process)
+        if stopping := {unit: later for unit, later in overtaken.items() if unit not in passing}:
+            alerts.append(_stop_alert(environment, stopping, process))
     return joined(alerts)
+
+
+def _is_up_to_date(unit: str, environments: Iterable[str], plan: Document) -> bool:
+    """Return whether the plan has the unit in each of these environments, and leaves it unchanged."""
+    planned_units = (plan["environments"].get(name, {}).get("units", {}) for name in environments)
+    return all(units.get(unit, {}).get("action") == Action.NONE for units in planned_units)
 
 
 def _passed_alert(environment: str, held: Sequence[str], pending: Sequence[str]) -> str:

@@ -78,6 +78,18 @@ def test_a_held_change_stops_the_stages_until_the_later_one_holds_it_too(world, 
     assert (github.dispatch("nyl-reconcile"), live(world, "prod")) == (True, ["1", "3"]), github.log
 
 
+@pytest.mark.parametrize(
+    ("stages", "stops"), [(["dev", "prod"], False), pytest.param(["dev"], True, marks=pytest.mark.long)]
+)
+def test_a_plan_predicts_a_stop_at_a_rollback_only_if_a_later_stage_lacks_the_release(world, github, stages, stops):
+    release(staged(world), "mailer", "2").commit()
+    world.reconcile(*(argument for name in stages for argument in ("-e", name)))
+    world.nyl("rollback", "-e", "dev", "--unit", "mailer", "--yes")
+    release(world, "portal", "2")
+    assert github.propose(), github.log
+    assert ("Deployments stop at `dev`" in github.api.comments[-1].body) is stops
+
+
 @pytest.mark.long
 def test_a_hold_in_the_last_stage_passes_and_then_asks_no_reviewer(world, github):
     hold(staged(world), "prod")
