@@ -283,3 +283,17 @@ def test_pipelines_add_no_job_and_are_selected_after_the_checks_of_the_whole_pro
     first = {step.get("name"): step for step in teams["nyl-reconcile"]["environments"]["steps"]}
     assert list(first).index("Save the analysis cache") < list(first).index("Select the pipelines")
     assert "steps.project." in first["Check the number of stages"]["if"]
+
+
+@pytest.mark.parametrize(
+    ("workflow", "inputs", "title"),
+    [
+        ("nyl-operate", {"operation": "freeze", "until": "3d"}, "nyl freeze prod (until: 3d): Audit"),
+        ("nyl-operate", {"operation": "hold", "unit": "web"}, "nyl hold prod web: Audit"),
+        ("nyl-promote", {"path": "release", "ignore-freeze": True}, "nyl promote release despite a freeze"),
+        ("nyl-promote", {"path": "release", "ignore-freeze": False}, "nyl promote release"),
+    ],
+)
+def test_a_reviewer_sees_a_freeze_in_the_runs_title(workflow: str, inputs: dict[str, Any], title: str) -> None:
+    contexts = Contexts({"inputs": {"environment": "prod", "reason": "Audit"} | inputs})
+    assert contexts.fill(dict(documents())[workflow]["run-name"]).split() == title.split()
