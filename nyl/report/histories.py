@@ -15,7 +15,7 @@ from nyl.report.text import report_text
 
 _PIPED_ID_LENGTH = 12
 _MAX_NAMES = 5
-_RESULTS_WITH_NAMES = (Result.FAILED, Result.UNCERTAIN, Result.EXECUTED, Result.REMOVED)
+_RESULTS_WITH_NAMES = (Result.FAILED, Result.UNCERTAIN, Result.EXECUTED, Result.REMOVED, Result.HELD, "resumed")
 """The results whose units a row lists by name. Earlier results use up `_MAX_NAMES` first."""
 
 
@@ -118,7 +118,7 @@ def _results_text(transition: PastTransition, unit: str | None) -> str:
 
 
 def _named_counts(results: Mapping[str, str]) -> str:
-    """Count the results, and name the first units that failed or ran, such as `1 executed (web), 2 current`."""
+    """Count the results, and name the first units that changed or stopped, such as `1 executed (web), 2 current`."""
     notes = dict[str, str]()
     room = _MAX_NAMES
     for result in _RESULTS_WITH_NAMES:

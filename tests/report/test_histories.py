@@ -14,12 +14,14 @@ SIX = dict.fromkeys("abcdef", "executed")
     {
         "a current unit is only counted": ({"db": "current", "web": "executed"}, "1 executed (web), 1 current"),
         "a teardown": ({"db": "removed", "web": "uncertain"}, "1 removed (db), 1 uncertain (web)"),
+        "a hold": ({"web": "held", "db": "current"}, "1 held (web), 1 current"),
+        "its end": ({"web": "resumed"}, "1 resumed (web)"),
         "more than five": (SIX, "6 executed (a, b, c, d, e and 1 more)"),
         "a failure has priority": (SIX | {"web": "failed"}, "6 executed (a, b, c, d and 2 more), 1 failed (web)"),
         "no name is left": (SIX | {"old": "removed"}, "6 executed (a, b, c, d, e and 1 more), 1 removed"),
     },
 )
-def test_up_to_five_units_that_ran_or_failed_are_named(results, expected):
+def test_up_to_five_units_that_changed_or_stopped_are_named(results, expected):
     transition = PastTransition(Instant(0), "reconcile", "Alice", None, None, "8400", results)
     assert history_text([transition]).endswith(f"  {expected}\n")
 
