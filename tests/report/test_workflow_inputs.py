@@ -8,6 +8,7 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.rules.freezes import ignoring_freeze
 from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
 from nyl.engine.rules.pause_messages import APPROVE_JOB, RERUN_JOBS
 from nyl.engine.rules.pauses import SourcePosition
@@ -129,3 +130,10 @@ def test_a_plan_that_undoes_a_rollback_first_warns_its_reviewer() -> None:
         [alert] = PauseChange(SourcePosition("v1", rollback), after, has_work=True).pause_warnings(prepared)
         assert hint(alert.message, "nyl-approve", "environment").startswith(opening)
         assert alert.message.startswith("dev was rolled back")
+
+
+def test_a_deployment_that_passes_a_freeze_is_said_to_include_the_waiting_changes() -> None:
+    deploy, inputs = command("reconcile", "dev", source="abc"), "operation environment revision reason"
+    form = "the `nyl-operate` workflow with `operation: deploy`, `environment: dev`, `revision: abc`, `reason: <text>`"
+    assert hint(deploy, "nyl-operate", inputs) == form
+    assert hint(ignoring_freeze(deploy), "nyl-operate", inputs).startswith(f"{form} (that deploys every change")

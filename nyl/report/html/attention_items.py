@@ -21,7 +21,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.exits import Exit
-from nyl.core.sentences import Sentence, command, parse_command
+from nyl.core.sentences import Sentence, command, commands_of, parse_command
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.engine.model.results import (
@@ -89,12 +89,12 @@ def attention_items(report: Report, sections: Iterable[EnvironmentReport]) -> li
     """Return the items, most urgent first, then in the order of `sections`."""
     items = [_safe_item(diagnostic, "") for diagnostic in report.diagnostics]
     for section in sections:
+        deployments = [*_promotion_items(section), *_remaining_work_items(section)]
         section_items = [
             *_diagnostic_items(section),
             *_hold_items(report, section),
             *_attestation_and_health_items(section),
-            *_promotion_items(section),
-            *_remaining_work_items(section),
+            *(_after_freeze(item, section) for item in deployments),
         ]
         items += (_with_caution(item, section) for item in section_items)
     return sorted(dict.fromkeys(items), key=lambda item: _URGENCY[item.tone])
@@ -119,10 +119,23 @@ def unit_note(unit: UnitReport) -> str:
     return row_notes(unit, Medium.STATUS_PAGE)
 
 
+def is_frozen(section: EnvironmentReport) -> bool:
+    """Return whether the environment has a freeze."""
+    return any(diagnostic.code is Code.ENVIRONMENT_FROZEN for diagnostic in section.diagnostics)
+
+
 def _with_caution(item: Item, section: EnvironmentReport) -> Item:
     """If the fix suggests a plain reconcile, prepend any caution, such as "a plain reconcile stops at ..."."""
     if section.caution and lacks_caution(item.fix, section.environment):
         return replace(item, fix=Sentence(section.caution, "; ", item.fix))
+    return item
+
+
+def _after_freeze(item: Item, section: EnvironmentReport) -> Item:
+    """If the fix suggests a deployment that a freeze stops, say when to run it."""
+    deploys = any(line.name in ("reconcile", "promote") for line in commands_of(item.fix))
+    if deploys and is_frozen(section):
+        return replace(item, fix=Sentence("after the freeze, ", item.fix))
     return item
 
 

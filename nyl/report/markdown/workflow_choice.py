@@ -70,6 +70,7 @@ _OPERATE_INPUTS = frozenset({"unit", "reason", "approve"})
 _PROMOTE_INPUTS = frozenset({"path", "revision", "reason", "allow-rejected", "ignore-freeze"})
 _APPROVING_OPTIONS = frozenset({"approve", "allow-teardown", "allow-teardown-of"})
 _ROLLBACK_INPUTS = frozenset({"unit", "revision", "reason", "dry-run"})
+_WAITING_CHANGES = " (that deploys every change that has waited; the operation `reapply` deploys only one unit)"
 COMMANDS_WITH_SOURCE = ("plan", "reconcile")
 JOB_FILE_OPTIONS = ("plan", "shown")
 """The options that name a file of this job, such as `--plan FILE`. The file is deleted when the job ends."""
@@ -236,12 +237,19 @@ class WorkflowChooser:
             return self._job_summary(line.environment)
         # The operation `deploy` runs every unit from the revision, so it is no substitute for --source with --unit.
         if line.name == "reconcile" and options == {"source"}:
-            return self._deploy_or_rollback_operation(line.values("source")[0], line, set())
+            return self._deploy_whole_commit(line)
         if line.name == "reconcile" and options <= _LIMITING_OPTIONS:
             return self._usual_deployment(line.environment)
         if line.name == "reconcile" and options <= _APPROVING_OPTIONS | _LIMITING_OPTIONS:
             return self._approve(line)
         return self._matching_operation(line, options)
+
+    def _deploy_whole_commit(self, line: CommandLine) -> str | None:
+        """Return the operation `deploy`. During a freeze, warn that the commit may have other teams' changes."""
+        workflow = self._deploy_or_rollback_operation(line.values("source")[0], line, set())
+        if workflow is None or not line.has("ignore-freeze"):
+            return workflow
+        return Sentence(workflow, _WAITING_CHANGES)
 
     def _job_summary(self, environment: str) -> str | None:
         """Refer to the job summary of the workflow that deploys an environment, because it shows the plans."""

@@ -12,7 +12,7 @@ from nyl.engine.model.activity import RecentRun
 from nyl.engine.model.results import EnvironmentReport, UnitState
 from nyl.report.html import placement
 from nyl.report.html.page import html_text
-from tests.report.builders import section, unit
+from tests.report.builders import section, unit, warning
 from tests.report.html.reports import NOW, environment, recorded, status
 
 
@@ -50,6 +50,13 @@ def test_a_local_page_suggests_local_commands() -> None:
     commands = re.findall("<code>(nyl .*?)</code>", "".join(re.findall('class="fix">(.*?)</p>', page, re.DOTALL)))
     assert {"recover", "reconcile", "lease", "status"} <= {line.split()[1] for line in commands}
     assert [line for line in commands if not line.endswith(" --local")] == []
+
+
+@pytest.mark.parametrize("is_frozen", [True, False])
+def test_a_freeze_marks_the_environment_and_postpones_its_deployment(is_frozen: bool) -> None:
+    diagnostics = (warning(Code.ENVIRONMENT_FROZEN, "dev has a freeze"),) if is_frozen else ()
+    page = html_text(status(section(unit("web", UnitState.READY), diagnostics=diagnostics)))
+    assert (">frozen<" in page, "after the freeze, review" in page) == (is_frozen, is_frozen)
 
 
 def test_mass_failures_are_counted() -> None:
