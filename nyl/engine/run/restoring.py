@@ -3,7 +3,8 @@
 Suppose that `mailer` is rolled back to v1, and the source still has the broken v2. Two kinds of run execute v1:
 
 * `nyl rollback --unit mailer`, whose source has a `Restoration`.
-* A reconcile that deploys a rotated secret of `mailer`. The hold pins the unit's version, but not its password.
+* A reconcile that deploys a rotated secret of `mailer`, or reapplies it. The hold pins the unit's version, but not its
+  password.
 
 The recorded versions come from the state that the run has read under its lease, so that they cannot be outdated.
 """
@@ -65,6 +66,5 @@ def _rotated_units(
         name for name in prepared.units if has_restored_version(recorded.get(name), snapshot.observed.get(name))
     ]
     rotations = read_rotations(invocation, prepared, snapshot) if restored else None
-    if rotations is None:
-        return []
-    return [name for name in restored if rotations.replaces_secret(name, is_reapplied=name in reapplied)]
+    # nyl detects only the rotations of SOPS secrets. Any other needs --reapply.
+    return [name for name in restored if name in reapplied or (rotations and rotations.replaces_secret(name))]

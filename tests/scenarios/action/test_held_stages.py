@@ -182,14 +182,6 @@ def test_the_job_of_a_promotion_passes_a_hold_in_its_target(world, github):
     assert (github.dispatch("nyl-promote", path="release"), live(world, "prod")) == (True, ["1", "2"]), github.log
 
 
-def test_a_reapply_of_a_rolled_back_unit_exits_2(world):
-    release(world.environment(), "mailer", "1").initialise().reconcile()
-    hold_as_rollback(world)
-    assert world.reconcile("--unit", "mailer", "--reapply", "--reason", "Test", exits=2).verdicts() == {
-        "mailer": "held"
-    }
-
-
 @pytest.mark.parametrize("spec", [{}, pytest.param({"fingerprint": ["true"]}, marks=pytest.mark.long)])
 def test_a_rollbacks_hold_exits_2_only_if_another_environment_would_deploy_its_change(world, spec):
     release(services(world), "mailer", "1", **spec).initialise("dev", "prod").reconcile("-e", "dev", "-e", "prod")

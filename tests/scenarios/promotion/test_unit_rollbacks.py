@@ -185,6 +185,8 @@ def test_readers_follow_but_a_migration_is_held_and_a_possible_one_waits(tmp_pat
     paste(world, *commands(fix_of(stopped, "NYL-APPROVAL-MISSING")))
     assert (world.images("grant"), world.images("migrate")) == (["v1", "v2", "v1"], ["v1", "v2"])
 
+    world.nyl("reconcile", "-e", "prod", "--unit", "migrate", "--reapply", "--reason", "Still held", exits=2)
+
     world.nyl("resume", "-e", "prod", "--unit", "build")
     assert world.holds() == set()
 
@@ -348,6 +350,16 @@ def test_the_printed_reapply_reruns_the_restored_version(tmp_path):
     passwords.paste_fix(world, world.reconcile(exits=WAITS))
 
     assert (passwords.live(world), world.ran()) == (("new-password", 1), ["db", "web"])
+
+
+def test_a_reapply_repeats_the_restored_version_and_keeps_the_hold(tmp_path):
+    world = broken(tmp_path)
+    world.roll_back(*MAILER)
+    world.forget()
+
+    world.nyl("reconcile", "-e", "prod", *MAILER, "--reapply", "--reason", "New password")
+
+    assert (world.both(), world.ran(), world.holds()) == ("v1 v2", ["mailer"], {"mailer"})
 
 
 @long
