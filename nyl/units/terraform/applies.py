@@ -77,7 +77,8 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
         plan = _with_document_if_readable(workdir, plan)
     locking = lock_options(workdir, "apply")
     variables = workdir.var_options if _needs_variables(workdir, version) else ()
-    arguments = ("-json", "-input=false", "-no-color", *locking, *variables, str(plan.file))
+    forgetting = ("-suppress-forget-errors",) if _fails_after_forgetting(workdir, plan, version) else ()
+    arguments = ("-json", *forgetting, "-input=false", "-no-color", *locking, *variables, str(plan.file))
     try:
         result = workdir.run("apply", *arguments, translate=messages.text)  # passes each JSON line to `messages`
     except TerraformError as interruption:
@@ -175,6 +176,11 @@ def _needs_variables(workdir: Workdir, version: str) -> bool:
     if program == "tofu" and release(version) >= (1, 11):  # earlier versions reject -var-file with a saved plan
         return True
     return may_hold_ephemeral_variables(program, version, workdir.module_texts.values())
+
+
+def _fails_after_forgetting(workdir: Workdir, plan: SavedPlan, version: str) -> bool:
+    """Return whether the tool would report an error for keeping a resource with `lifecycle { destroy = false }`."""
+    return plan.destroy and workdir.binary.program == "tofu" and release(version) >= (1, 12)
 
 
 def _check_safe_to_retry(

@@ -24,6 +24,10 @@ _REDUNDANT_MESSAGES = ("version", "planned_change")
 """Message types that repeat the plan's output."""
 _CHANGE_VERBS = ("create", "update", "replace", "delete")
 _DEPOSED = re.compile(r"^  # (.+) \(deposed object \w+\) will be destroyed$", re.MULTILINE)
+_REPLACED_AND_KEPT = re.compile(
+    r"^  # (.+?) (?:is tainted, so it must|must|will) be replaced.* - older instance will not be destroyed",
+    re.MULTILINE,
+)
 
 
 class ApplyMessages:
@@ -89,9 +93,12 @@ class ApplyMessages:
         deleted = {address for action, address in self._completed if action in ("delete", "replace")}
         # A deposed object is the leftover of a failed replacement. The messages give it the address of the resource
         # that still exists, so only the plan's text distinguishes them. Two deletions mean that both are gone.
-        deposed = set(_DEPOSED.findall(printed_plan.decode(errors="replace")))
+        plan_text = printed_plan.decode(errors="replace")
+        deposed = set(_DEPOSED.findall(plan_text))
+        # With `destroy = false`, the messages report a replacement only as a creation.
+        forgotten = created.intersection(_REPLACED_AND_KEPT.findall(plan_text))
         changes = []
-        for address in sorted(deleted):
+        for address in sorted(deleted | forgotten):
             if address in created:
                 changes.append(ResourceChange(address, ResourceAction.REPLACE))
             elif address in deposed and self._completed.count(("delete", address)) == 1:

@@ -36,6 +36,14 @@ def resource_type(address: str) -> str:
     return match[1] if match else ""
 
 
+def is_replacement(actions: Collection[str]) -> bool:
+    """Return whether the `actions` of a resource in a JSON plan replace it.
+
+    With `lifecycle { destroy = false }`, the old object is forgotten instead of deleted. Its users still get a new one.
+    """
+    return "create" in actions and ("delete" in actions or "forget" in actions)
+
+
 def replaces(change: ResourceChange, types: Container[str]) -> bool:
     """Return whether a change replaces a resource of one of the types."""
     return change.action is ResourceAction.REPLACE and resource_type(change.address) in types

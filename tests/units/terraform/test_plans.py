@@ -151,6 +151,8 @@ def test_values_that_a_condition_read_appear_under_its_code(module: Module) -> N
         (["create"], b"  # a.b must be replaced\n", []),
         (["delete"], b"  # a.b (deposed object 0f26) will be destroyed\n", ["delete a.b (deposed object)"]),
         (["update"], b"", []),
+        (["create"], b"  # a.b must be replaced - older instance will not be destroyed (lifecycle", ["replace a.b"]),
+        ([], b"  # a.b must be replaced - older instance will not be destroyed (lifecycle", []),
     ],
 )
 def test_only_completed_deletions_count_as_destroyed(completed, plan, expected):

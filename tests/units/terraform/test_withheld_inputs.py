@@ -33,6 +33,7 @@ def withhold(module, **variables):
         ({"actions": ["update"], "has_receipt": False}, True),
         ({"actions": ["create"], "has_receipt": False}, False),
         ({"actions": ["forget"]}, False),
+        ({"actions": ["forget", "create"]}, True),
         ({"action_reason": "delete_because_no_module"}, True),
         ({"action_reason": "delete_because_no_resource_config"}, False),
         ({"action_reason": "delete_because_no_move_target"}, False),
