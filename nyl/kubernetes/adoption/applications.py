@@ -9,9 +9,11 @@ from typing import Any, TypeVar
 
 import msgspec
 from msgspec import Struct
+from msgspec.inspect import StructType, Type, UnionType, VarTupleType, type_info
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
 from nyl.git.refs import without_credentials
 from nyl.kubernetes.model.yaml_reading import read_values
 
@@ -96,6 +98,17 @@ class KustomizeOptions(_Fields, frozen=True):
     kube_version: str = ""
     api_versions: tuple[str, ...] = ()
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether it has no settings. Argo CD does not count the flags that only modify labels and annotations."""
+        return self == KustomizeOptions(
+            label_without_selector=self.label_without_selector,
+            label_include_templates=self.label_include_templates,
+            force_common_labels=self.force_common_labels,
+            common_annotations_envsubst=self.common_annotations_envsubst,
+            force_common_annotations=self.force_common_annotations,
+        )
+
 
 class DirectoryOptions(_Fields, frozen=True):
     """`source.directory`."""
@@ -104,6 +117,11 @@ class DirectoryOptions(_Fields, frozen=True):
     include: str = ""
     exclude: str = ""
     jsonnet: dict[str, Any] = {}
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether it has no settings."""
+        return not any((self.recurse, self.include, self.exclude, *self.jsonnet.values()))
 
 
 class DeclaredApplicationSource(_Fields, frozen=True):
@@ -176,7 +194,7 @@ class Application(Struct, frozen=True):
     @property
     def sources(self) -> tuple[DeclaredApplicationSource, ...]:
         """The sources. Argo CD ignores `source` if `sources` is set."""
-        return self.spec.sources or ((self.spec.source,) if self.spec.source else ())
+        return self.spec.sources or ((_without_empty_options(self.spec.source),) if self.spec.source else ())
 
     @property
     def namespace(self) -> str:
@@ -218,6 +236,47 @@ def read_mapping(data: bytes, file: str) -> dict[str, Any]:
     if len(documents) > 1 or not isinstance(documents[0], dict):
         raise NotConvertible(f"{file} is not one YAML mapping.", "correct it")
     return documents[0]
+
+
+def read_source_overrides(data: bytes, file: str) -> Any:
+    """Parse an `.argocd-source.yaml`, and correct the case of its field names. Raises as `read_mapping` does.
+
+    Argo CD ignores their case, and Image Updater writes `forcestring` for `forceString`.
+    """
+    return _with_field_names(read_mapping(data, file), type_info(DeclaredApplicationSource))
+
+
+def _with_field_names(value: Any, expected: Type) -> Any:
+    """Spell keys as the fields of the `expected` type. Other keys, such as those of Helm values, stay as they are."""
+    match expected, value:
+        case UnionType(types=(optional_type, *_)), _:
+            return _with_field_names(value, optional_type)
+        case VarTupleType(item_type=item_type), list():
+            return [_with_field_names(item, item_type) for item in value]
+        case StructType(fields=fields), dict():
+            by_lowercase = {field.encode_name.lower(): field for field in fields}
+            renamed = {}
+            for key, item in value.items():
+                if field := by_lowercase.get(key.lower()):
+                    renamed[field.encode_name] = _with_field_names(item, field.type)
+                else:
+                    renamed[key] = item
+            return renamed
+    return value
+
+
+def _without_empty_options(source: DeclaredApplicationSource) -> DeclaredApplicationSource:
+    """Drop a block without settings, such as `directory: {recurse: false}`, so that the files determine the type.
+
+    Argo CD does this for `spec.source`, but not for `spec.sources` (`NormalizeSource` in `util/argo/argo.go`).
+    """
+    if source.helm == HelmOptions():
+        source = replace(source, helm=None)
+    if source.kustomize and source.kustomize.is_empty:
+        source = replace(source, kustomize=None)
+    if source.directory and source.directory.is_empty:
+        source = replace(source, directory=None)
+    return source
 
 
 def _without_nulls(value: Any) -> Any:

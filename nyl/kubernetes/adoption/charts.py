@@ -167,7 +167,7 @@ def _values_files(
         problem = f"{path} was copied from {repository.url}."
         draft.reviews.append(ReviewNote(problem, "update the copy when that file changes"))
         yield _ValuesFile(draft.add_file(posixpath.basename(path), content), content)
-    elif not repository.tree.entry(path) and source.helm and source.helm.ignore_missing_value_files:
+    elif not repository.exists(path) and source.helm and source.helm.ignore_missing_value_files:
         return
     else:
         raise NotConvertible(f"The values file {path} is not a regular file in {repository.url}.")

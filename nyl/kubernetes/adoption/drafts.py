@@ -13,6 +13,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.kubernetes.adoption.applications import Application, DeclaredApplicationSource, NotConvertible
+from nyl.kubernetes.expansion.tree_reader import TreeReader
 from nyl.project.files.trees import WholeTree
 
 _VARIABLE = re.compile(r"\$(?:\{([^}]*)\}|([*#$@!?0-9-]|\w+))", re.ASCII)
@@ -35,9 +36,16 @@ class Checkout(Struct, frozen=True):
     url: str | None = None
 
     def read(self, path: str) -> bytes | None:
-        """Return a regular file's content, or None if there is none."""
-        entry = self.tree.entry(path)
-        return self.tree.read_many([path])[path] if entry is not None and entry.is_regular else None
+        """Return a file's content, or None if there is none.
+
+        Like Argo CD, it follows symlinks. Raises NylError for one that leaves the repository.
+        """
+        return TreeReader(self.tree).file(path, self.tree.name)
+
+    def exists(self, path: str) -> bool:
+        """Check for a file or directory, following symlinks as `read` does."""
+        target = TreeReader(self.tree).resolve(path)
+        return self.tree.entry(target) is not None or any(self.tree.under(target))
 
 
 class SourceAccess(Struct, frozen=True):

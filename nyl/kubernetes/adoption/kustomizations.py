@@ -153,7 +153,7 @@ def _relocated(value: Any, field: str, base: str, directory: str, checkout: Chec
 
 def _exists(checkout: Checkout, directory: str, relative: str) -> bool:
     path = posixpath.normpath(posixpath.join("/", directory, relative)).lstrip("/")
-    return checkout.tree.entry(path) is not None or any(checkout.tree.under(path))
+    return checkout.exists(path)
 
 
 def _with_overrides(

@@ -20,7 +20,7 @@ from nyl.kubernetes.adoption.applications import (
     DirectoryOptions,
     NotConvertible,
     parse_fields,
-    read_mapping,
+    read_source_overrides,
 )
 from nyl.kubernetes.adoption.charts import add_chart
 from nyl.kubernetes.adoption.drafts import Checkout, Draft, ReviewNote, SourceAccess, repository_path
@@ -107,7 +107,7 @@ def _with_override_files(
     for suffix in ("", f"-{metadata.name}", f"-{metadata.namespace}_{metadata.name}"):
         file = posixpath.join(repository_path("", source.path), f".argocd-source{suffix}.yaml")
         if (content := checkout.read(file)) is not None:
-            patched = _merge_patch(msgspec.to_builtins(merged), read_mapping(content, file))
+            patched = _merge_patch(msgspec.to_builtins(merged), read_source_overrides(content, file))
             merged = parse_fields(patched, DeclaredApplicationSource)
             problem = f"The overrides in {file} were copied, and nyl does not read that file."
             draft.reviews.append(ReviewNote(problem, "edit the Release from now on"))

@@ -178,11 +178,12 @@ REMOTE_CHART = {"repoURL": "https://charts.example.com", "chart": "web", "target
 GIT_CHART = {"repoURL": "https://git.example.com/a", "path": "app", "targetRevision": "v1"}
 
 
-def draft_of(source: dict[str, Any], files: dict[str, str | bytes]) -> Draft:
+def draft_of(source: dict[str, Any], files: dict[str, str | bytes], links: dict[str, str] | None = None) -> Draft:
     """Convert a source in another repository, without rendering it."""
     spec = {"project": "default", "destination": {"name": "in-cluster", "namespace": "web"}, "source": source}
     draft = Draft(parse_application({"metadata": {"name": "web"}, "spec": spec}), "apps")
-    add_sources(draft, SourceAccess(lambda _: Checkout(MemoryTree(files), source["repoURL"]), lambda *_: None, {}.get))
+    checkout = Checkout(MemoryTree(files, links=links or {}), source["repoURL"])
+    add_sources(draft, SourceAccess(lambda _: checkout, lambda *_: None, {}.get))
     return draft
 
 
@@ -223,3 +224,58 @@ def test_an_override_file_sets_and_removes_options() -> None:
     source = GIT_CHART | {"helm": {"releaseName": "old", "skipCrds": True}}
     (chart,) = draft_of(source, {"app/.argocd-source-web.yaml": "helm: {releaseName: new, skipCrds: null}"}).documents
     assert (chart["metadata"], "skipCrds" in chart["spec"]) == ({"name": "new"}, False)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"directory": {"recurse": False, "jsonnet": {"libs": []}}},
+        {"helm": {"parameters": []}},
+        {"helm": {}, "kustomize": {"forceCommonLabels": True}},
+    ],
+)
+def test_a_block_without_settings_does_not_select_the_type(options: dict[str, Any]) -> None:
+    (document,) = draft_of(GIT_CHART | options, {"app/kustomization.yaml": ""}).documents
+    assert document["kind"] == "Kustomize"
+
+
+def test_a_packaged_chart_can_have_an_empty_directory_block() -> None:
+    (document,) = draft_of(REMOTE_CHART | {"directory": {"recurse": False}}, {}).documents
+    assert document["kind"] == "HelmChart"
+
+
+def test_an_override_file_ignores_the_case_of_fields_but_not_of_values() -> None:
+    overrides = "helm: {parameters: [{name: Tag, value: '1', forcestring: true}], valuesobject: {ReleaseName: a}}"
+    (chart,) = draft_of(GIT_CHART, {"app/.argocd-source.yaml": overrides}).documents
+    assert chart["spec"]["values"] == {"ReleaseName": "a", "Tag": "1"}
+
+
+def test_values_and_override_files_are_read_through_symlinks() -> None:
+    overrides = "helm: {valueFiles: [env/prod.yaml], parameters: [{name: 'hosts[1]', value: new}]}"
+    files: dict[str, str | bytes] = {"common/prod.yaml": "hosts: [a, b, c]", "common/overrides.yaml": overrides}
+    links = {"app/env": "../common", "app/.argocd-source.yaml": "env/overrides.yaml"}
+    (chart,) = draft_of(GIT_CHART, files, links).documents
+    assert chart["spec"]["values"] == {"hosts": ["a", "new", "c"]}
+
+
+@pytest.mark.parametrize("link", ["app/prod.yaml", "app/.argocd-source.yaml"])
+@pytest.mark.parametrize("target", ["../../outside.yaml", "/outside.yaml"])
+def test_a_symlink_that_leaves_the_repository_is_not_followed(link: str, target: str) -> None:
+    source = GIT_CHART | {"helm": {"valueFiles": ["prod.yaml"], "ignoreMissingValueFiles": True}}
+    with pytest.raises(NylError, match=f"the symlink {link}"):
+        draft_of(source, {"outside.yaml": "a: 1"}, {link: target})
+
+
+@pytest.mark.tools
+def test_a_symlinked_kustomization_and_component_are_converted(world: World) -> None:
+    tool("kustomize")
+    world.write("app/a.yaml", config_map("a", namespace="web")).write("app/prod.yaml", "resources: [a.yaml]\n")
+    world.write("parts/suffix/kustomization.yaml", "{kind: Component, nameSuffix: -x}")
+    (world.root / "app/kustomization.yaml").symlink_to("prod.yaml")
+    (world.root / "linked").symlink_to("parts")
+    world.commit()
+    options = {"components": ["../linked/suffix"], "ignoreMissingComponents": True}
+    adopt(world, [application(world, "web", {"path": "app", "kustomize": options})])
+    assert rendered(world)["web"][1] == native(
+        world, world.root / "app", "kustomize edit add component ../linked/suffix", "kustomize build"
+    )
