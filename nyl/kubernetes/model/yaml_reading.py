@@ -148,12 +148,10 @@ def _number(text: str) -> Any:
     digits = text.replace("_", "") if text[0] != "." else text
     integer = _INTEGER.fullmatch(digits)
     decimal = _FLOAT.fullmatch(digits)
-    if (integer or decimal) and len(digits) > _MAX_DIGITS:
+    if decimal and len(digits) > _MAX_DIGITS:
         raise ScalarRefused(f"a number of {len(digits)} characters is too long")
-    if integer:
-        sign, *digits_by_base = integer.groups()
-        value = next(int(part, base) for part, base in zip(digits_by_base, _BASES, strict=True) if part is not None)
-        return -value if sign == "-" else value
+    if integer and (value := _integer(integer)) is not None:
+        return value
     if _NOT_FINITE.fullmatch(text):
         raise ScalarRefused(f"{text} is not a valid JSON number")
     if not decimal:
@@ -162,6 +160,19 @@ def _number(text: str) -> Any:
     if (whole or fraction) and float(digits) not in (float("inf"), float("-inf")):
         return _float(digits, decimal)
     return text
+
+
+def _integer(parsed: re.Match[str]) -> int | None:
+    """Return an integer, or None for a binary, octal or hexadecimal one that does not fit in 64 bits.
+
+    kubectl reads such a scalar, for example a hash that starts with `0x`, as a string. If it has only digits, it is a
+    decimal float. A long decimal integer keeps its digits, so kubectl reads the output as it would read the input.
+    """
+    sign, *digits_by_base = parsed.groups()
+    digits, base = next((part, base) for part, base in zip(digits_by_base, _BASES, strict=True) if part is not None)
+    value = int(sign + digits, base)
+    limit = 2**63 if sign else 2**64  # An unsigned integer cannot have a sign, not even `+`.
+    return value if base == 10 or -limit <= value < limit else None
 
 
 def _float(text: str, parsed: re.Match[str]) -> float:

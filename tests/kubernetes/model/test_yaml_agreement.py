@@ -128,3 +128,29 @@ def test_yaml_is_read_as_kubectl_reads_it(tmp_path: Path) -> None:
     text = f"apiVersion: v1\nkind: X\nmetadata: {{name: a}}\nx:\n{scalars}y: {keys}\n{merges}{tags}"
     ours = read_manifests(text, "f.yaml", on_unknown_tag=lambda _tag, _line: None)[0].value
     assert _read_by_kubectl(text, tmp_path) == ours
+
+
+@pytest.mark.tools
+def test_kubectl_reads_long_integers_the_same_after_nyl_has_rewritten_them(tmp_path: Path) -> None:
+    strings = _split("""
+    0x52908400098527886E0F7030069857D2E4169EE7 0X10000000000000000 0x1_0000_0000_0000_0000 +0x8000000000000000
+    -0x8000000000000001 0o2000000000000000000000
+    """)
+    strings += ["0b" + "1" * 65, "-0b" + "1" * 64, "0x" + "f" * 5_000]
+    others = _split("""
+    0xFFFFFFFFFFFFFFFF +0x7FFFFFFFFFFFFFFF -0x8000000000000000 0x00000000000000000000000001 01777777777777777777777
+    02000000000000000000000 +01777777777777777777777 -01000000000000000000001 18446744073709551616
+    -9223372036854775809 123_456_789_012_345_678_901_234_567_890
+    """)
+    others += ["0b" + "1" * 64, "9" * 308, "9" * 309]
+    text = f"""
+    apiVersion: v1
+    kind: X
+    metadata: {{name: a}}
+    strings: [{", ".join(strings)}]
+    others: [{", ".join(others)}]
+    keys: {{{strings[0]}: a, 02000000000000000000000: b, 0x7FFFFFFFFFFFFFFF: c}}
+    """
+    ours = _kubectl_rules(text.encode())
+    assert ours["strings"] == strings
+    assert _read_by_kubectl(_bytes(**ours).decode(), tmp_path) == _read_by_kubectl(text, tmp_path)

@@ -31,6 +31,8 @@ def _rejection(text: str) -> NylError:
         *((word, None) for word in ("", "~", "null", "Null", "NULL")),
         *((word, word) for word in _words("tRUE oN yEs nULL = << 22:22 1:2:3 1e400 2020-01-01 2020-01-01T00:00:00Z")),
         *((word, word) for word in _words("1.2.3 + . _1 0x 0b2 0o8 1e .e1 -.e1 ٣")),
+        *((word, word) for word in ("0x10000000000000000", "+0x8000000000000000", "-0x8000000000000001")),
+        *(("0xFFFFFFFFFFFFFFFF", 2**64 - 1), ("-0x8000000000000000", -(2**63)), ("02000000000000000000000", 2e21)),
         *(("0644", 420), ("0o7", 7), ("0O17", 15), ("0b11", 3), ("0B11", 3), ("0x1F", 31), ("0X1f", 31)),
         *(("1_000", 1000), ("1__0", 10), ("+1", 1), ("-0", 0), ("-0x10", -16), ("0", 0), ("-17", -17)),
         *(("12345678901234567890", 12345678901234567890), ("-1234567890123456789012", -1234567890123456789012)),
@@ -61,7 +63,7 @@ def test_other_tags_are_rejected(text: str) -> None:
     assert _rejection(f"{_HEAD}x: {text}\n").diagnostic.code is Code.YAML_INVALID
 
 
-@pytest.mark.parametrize("text", [".inf", "-.Inf", "+.INF", ".nan", "9" * 5_000, "0x" + "f" * 5_000])
+@pytest.mark.parametrize("text", [".inf", "-.Inf", "+.INF", ".nan", "9" * 5_000])
 def test_numbers_that_json_does_not_hold_are_rejected(text: str) -> None:
     assert _rejection(f"{_HEAD}a: 1\nx: {text}\n").diagnostic.location.line == 4  # type: ignore[union-attr]
 
