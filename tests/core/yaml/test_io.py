@@ -314,3 +314,8 @@ def test_private_characters_stay_what_they_are(key: str, text: str) -> None:
     written = yamlio.dump(value)
     assert yamlio.load_document(written.encode(), "f") == value
     assert yaml.safe_load(written) == value
+
+
+def test_a_hexadecimal_scalar_beyond_64_bits_is_a_string():
+    address = "0x52908400098527886E0F7030069857D2E4169EE7"
+    assert _load(f"[{address}, 0xFFFFFFFFFFFFFFFF]") == [address, 2**64 - 1]
