@@ -154,12 +154,3 @@ def write_first_stages(workspace: Workspace) -> bool:
         return False
     write_atomically(file, edited)
     return True
-
-
-def installed_helm(workspace: Workspace) -> str:
-    """Return the version of the Helm on PATH, or '' if there is none or the project has no Kubernetes resources."""
-    if workspace.worktree.kubernetes.is_empty:
-        return ""
-    from nyl.kubernetes.expansion.helm import program_identity, version_number
-
-    return version_number(program_identity(workspace.environ))

@@ -38,8 +38,10 @@ from nyl.engine.discovery.units import (
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.editing.resources import Edit, EditedTree
 from nyl.project.loading.discovery import Project
+from nyl.project.scaffold.workflow_check import github_files
+from nyl.project.scaffold.workflow_tools import workflow_tools
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.discovery import Role, detect_kind, fallback_kind
+from nyl.units.terraform.discovery import PROGRAMS, Role, detect_kind, fallback_kind
 from nyl.units.terraform.layouts.deployments import RootDeployment
 from nyl.units.terraform.layouts.inference import prerequisites
 from nyl.units.terraform.review import AdoptionProblem
@@ -74,6 +76,8 @@ class DiscoveryProposal(Struct, frozen=True, dict=True):
     """The modules that already have a unit in the project."""
     assumed_kind: str
     """The kind of a unit whose module does not identify the tool."""
+    is_kind_in_workflows: bool
+    """Whether the repository's workflows install that tool, and not the other."""
     failures: Mapping[str, AdoptionProblem]
     """The directories for which no valid unit can be generated."""
 
@@ -118,7 +122,9 @@ def build_proposal(
     existing_kinds = {unit.directory: unit.kind for unit in existing}
     kinds = _module_kinds(workspace, request, modules, existing_kinds)
     # Terragrunt prefers OpenTofu if both tools are installed.
-    assumed_kind = fallback_kind(kinds.values(), workspace.environ, "OpenTofu" if modules.terragrunt else "Terraform")
+    default_kind = "OpenTofu" if modules.terragrunt else "Terraform"
+    in_workflows = PROGRAMS.keys() & workflow_tools(github_files(workspace.root)).keys()
+    assumed_kind = fallback_kind(kinds.values(), in_workflows, workspace.environ, default_kind)
 
     requested = _requested_deployments(request, modules, deployments)
     new_or_named_environments: set[str | None] = set(environment_files)
@@ -141,7 +147,10 @@ def build_proposal(
             pairs.append((draft, _generate_unit(proposer, modules.roles, draft, deployments, names)))
 
     existing_states = _existing_states(modules.tree, project, existing, drafts)
-    return DiscoveryProposal(pairs, environment_files, existing_states, set(existing_kinds), assumed_kind, failures)
+    is_kind_in_workflows = in_workflows == {assumed_kind}
+    return DiscoveryProposal(
+        pairs, environment_files, existing_states, set(existing_kinds), assumed_kind, is_kind_in_workflows, failures
+    )
 
 
 def validate_proposal(

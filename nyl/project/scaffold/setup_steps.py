@@ -14,6 +14,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path
+from types import MappingProxyType
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
@@ -27,12 +28,16 @@ from nyl.project.scaffold.installed_tools import SETUP_ACTION, VERSION_INPUTS
 from nyl.project.scaffold.tool_versions import (
     EXACT_VERSION,
     ToolVersions,
+    VersionsInUse,
     choose_versions,
     terragrunt_version,
     version_scalar,
 )
+from nyl.project.scaffold.workflow_check import github_files
+from nyl.project.scaffold.workflow_tools import workflow_tools
 from nyl.project.units import IMAGE_KIND
 
+NO_VERSIONS: Mapping[str, str] = MappingProxyType({})
 _SETUP_TEMPLATE = Path(__file__).parent / "setup" / "action.yml"
 _DUMMY_STEP = re.compile(r"    - name: Check Git\n.*\n.*\n\n")
 """Matches the template's dummy step only if another step follows, because an action needs at least one."""
@@ -51,28 +56,34 @@ _SEPARATE_PLANS_HINT = (
 
 
 def setup_action(
-    project: Project | None, directories: Sequence[Path], *, examples: bool = True, helm_version: str = ""
+    project: Project | None,
+    directories: Sequence[Path],
+    *,
+    examples: bool = True,
+    local_versions: Mapping[str, str] = NO_VERSIONS,
 ) -> str:
     """Return the setup action's text. With `examples`, unused blocks remain as comments.
 
     `directories` are searched for files such as `.terraform-version`, and earlier ones take precedence. The last one
-    must be the repository root. `helm_version` is the version of the locally installed Helm, if any.
+    must be the repository root. `local_versions` has the version of each tool on this machine, such as `Helm`.
     """
     template = _SETUP_TEMPLATE.read_text(encoding="utf-8")
     if project is None:
         return template
     blocks = template.rstrip().split("\n\n")
-    for kind in VERSION_INPUTS.keys() & {unit.kind for unit in project.units}:  # Terraform, OpenTofu or both
-        versions = _tool_versions(project, kind, directories).installed
+    *preferred_directories, root = directories
+    in_use = _versions_in_use(root, local_versions)
+    tools = terraform_tools(project)
+    for kind in VERSION_INPUTS.keys() & tools:  # Terraform, OpenTofu or both
+        versions = _tool_versions(project, kind, directories, in_use).installed
         blocks = [_enable_tool(block, kind.lower(), versions) for block in blocks]
-    terragrunt_specs = [spec for kind in VERSION_INPUTS for spec in _specs(project, kind) if spec.get("terragrunt")]
-    if terragrunt_specs:
-        *preferred_directories, root = directories
+    if "Terragrunt" in tools:
         preferred = _versions_in(preferred_directories, "Terragrunt")
-        version = terragrunt_version(terragrunt_specs, project.folder, partial(read_file, root), preferred)
+        read = partial(read_file, root)
+        version = terragrunt_version(_terragrunt_specs(project), project.folder, read, in_use, preferred)
         blocks = [_enable_terragrunt(block, version) for block in blocks]
     if not project.kubernetes.is_empty:
-        blocks = [_enable_helm(block, helm_version) for block in blocks]
+        blocks = [_enable_helm(block, local_versions.get("Helm", "")) for block in blocks]
     # The Buildx step is never uncommented. Keep it as an example only if the project has images.
     if not any(unit.kind == IMAGE_KIND for unit in project.units):
         blocks = [block for block in blocks if "setup-buildx-action" not in block]
@@ -85,6 +96,12 @@ def setup_action(
     return "\n\n".join(blocks) + "\n"
 
 
+def terraform_tools(project: Project) -> set[str]:
+    """Return those of `Terraform`, `OpenTofu` and `Terragrunt` that the project's units run."""
+    kinds = VERSION_INPUTS.keys() & {unit.kind for unit in project.units}
+    return kinds | {"Terragrunt"} if _terragrunt_specs(project) else kinds
+
+
 def installed_tools(setup: bytes) -> tuple[str, ...]:
     """Return the tools that a new setup action installs, such as `OpenTofu 1.11.5`."""
     return tuple(
@@ -94,10 +111,11 @@ def installed_tools(setup: bytes) -> tuple[str, ...]:
     )
 
 
-def version_warnings(project: Project, root: Path) -> Iterator[Diagnostic]:
+def version_warnings(project: Project, root: Path, local_versions: Mapping[str, str]) -> Iterator[Diagnostic]:
     """Warn if no version of Terraform or OpenTofu suits all modules."""
+    in_use = _versions_in_use(root, local_versions)
     for kind in VERSION_INPUTS:  # OpenTofu and Terraform
-        versions = _tool_versions(project, kind, [root])
+        versions = _tool_versions(project, kind, [root], in_use)
         if versions.rejecting_units:
             yield Diagnostic(
                 Code.WORKFLOW_OUTDATED,
@@ -137,18 +155,27 @@ def _specs(project: Project, kind: str) -> Iterator[Mapping[str, object]]:
     return (spec for _, spec in _named_specs(project, kind))
 
 
+def _terragrunt_specs(project: Project) -> list[Mapping[str, object]]:
+    return [spec for kind in VERSION_INPUTS for spec in _specs(project, kind) if spec.get("terragrunt")]
+
+
 def _named_specs(project: Project, kind: str) -> Iterator[tuple[str, Mapping[str, object]]]:
     for environment in job_environments(project):
         units = (unit for unit in project.selected(environment) if unit.kind == kind)
         yield from ((unit.name, project.spec_of(unit, environment) or {}) for unit in units)
 
 
-def _tool_versions(project: Project, kind: str, directories: Sequence[Path]) -> ToolVersions:
+def _versions_in_use(root: Path, local_versions: Mapping[str, str]) -> VersionsInUse:
+    return VersionsInUse(workflow_tools(github_files(root)), local_versions)
+
+
+def _tool_versions(project: Project, kind: str, directories: Sequence[Path], in_use: VersionsInUse) -> ToolVersions:
     *preferred_directories, root = directories
     read = cache(partial(read_file, root))
     files_in = cache(partial(list_files, root))
     specs = list(_named_specs(project, kind))
-    return choose_versions(kind, specs, project.folder, read, files_in, _versions_in(preferred_directories, kind))
+    preferred = _versions_in(preferred_directories, kind)
+    return choose_versions(kind, specs, project.folder, read, files_in, in_use, preferred)
 
 
 def _versions_in(directories: Iterable[Path], tool: str) -> Iterator[str]:

@@ -7,8 +7,8 @@ The jobs install their tools with the *setup action*, `.github/actions/nyl-setup
     >=1.15.5 <1.16.0    the *default version*, for all other units
 
 The default version is preferably the one that a *version file* selects, such as `.terraform-version` or
-`.tool-versions`. Such a file has a release, such as `1.9.8`, or a *series*, such as `1.9`. The example has no such
-file, so it falls back to the series in `TESTED_VERSIONS`.
+`.tool-versions`. Such a file has a release, such as `1.9.8`, or a *series*, such as `1.9`. Next is the version that the
+repository's own workflows install. The example has neither, so it falls back to the series in `TESTED_VERSIONS`.
 """
 
 import re
@@ -39,6 +39,24 @@ class ToolVersions(Struct, frozen=True):
     """The units that would run the default version, although their modules do not accept it."""
 
 
+class VersionsInUse(Struct, frozen=True):
+    """The versions that the team already runs, by tool."""
+
+    in_workflows: Mapping[str, Sequence[str]]
+    """The releases and series that the repository's own workflows install, newest first."""
+    local: Mapping[str, str]
+    """The release on this machine."""
+
+    def newer_local_release(self, tool: str) -> str:
+        """Return the local release if its series is newer than the tested one, or ''.
+
+        An older series may be unable to read what the user's has written.
+        """
+        local = self.local.get(tool, "")
+        is_newer = release_order(series_of(local)) > release_order(series_of(TESTED_VERSIONS[tool]))
+        return local if is_newer else ""
+
+
 class _Requirement(Struct, frozen=True):
     """The releases that one unit can run."""
 
@@ -60,16 +78,19 @@ def choose_versions(
     folder: str,
     read: ReadFile,
     files_in: ListFiles,
+    in_use: VersionsInUse,
     preferred: Iterable[str] = (),
 ) -> ToolVersions:
     """Return the versions to install for the units of one kind, `Terraform` or `OpenTofu`.
 
     `specs` has each unit's name and spec, and `folder` is the project's directory in the repository.
     The default version is the first of these that fits the modules: a `preferred` version, one from a version file,
-    the newest exact version, the tested series, and the whole range that the modules accept.
+    one from a workflow, the newest exact version, the local series if it is newer than the tested one, the tested
+    series, and the whole range that the modules accept.
     """
     has_enabled_unit = any(spec.get("enabled", True) for _, spec in specs)
-    default_candidates = [*preferred, *_selected_for_all(kind, [spec for _, spec in specs], folder, read)]
+    in_files = _selected_for_all(kind, [spec for _, spec in specs], folder, read)
+    default_candidates = [*preferred, *in_files, *in_use.in_workflows.get(kind, ())]
     first_choice = default_candidates[0] if default_candidates else ""
 
     # A unit either requires an exact version, or runs the default one, which must be in the range that it accepts.
@@ -96,7 +117,10 @@ def choose_versions(
     ranges_by_unit = [(each.unit, each.accepted) for each in relevant if not each.exact_version]
     default_range = _common_range([accepted for _, accepted in ranges_by_unit], first_choice)
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
-    default = _default_version(kind, [*default_candidates, *_exact_versions(relevant)[-1:]], default_range)
+    default_candidates += _exact_versions(relevant)[-1:]
+    if local := in_use.newer_local_release(kind):
+        default_candidates.append(series_of(local))
+    default = _default_version(kind, default_candidates, default_range)
     other_exact_versions = [version for version in exact_versions if version != default]
 
     # If the ranges conflict, some units reject the default. `&` intersects ranges, and an empty range is false.
@@ -133,16 +157,25 @@ def module_reader(kind: str, spec: _Spec, folder: str, read: ReadFile, selected:
     return read_module
 
 
-def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile, preferred: Iterable[str]) -> str:
+def terragrunt_version(
+    specs: Sequence[_Spec], folder: str, read: ReadFile, in_use: VersionsInUse, preferred: Iterable[str]
+) -> str:
     """Return the exact release for these Terragrunt units. The step downloads one file, so it cannot take a range."""
     tested = TESTED_VERSIONS["Terragrunt"]
-    candidates = [*preferred, *_selected_for_all("Terragrunt", specs, folder, read)]
-    selected = next((version for version in candidates if _releases(version) & _SINCE_1_0), tested)
+    in_files = _selected_for_all("Terragrunt", specs, folder, read)
+    candidates = [*preferred, *in_files, *in_use.in_workflows.get("Terragrunt", ())]
+    fallback = in_use.newer_local_release("Terragrunt") or tested
+    selected = next((version for version in candidates if _releases(version) & _SINCE_1_0), fallback)
     if EXACT_VERSION.fullmatch(selected):
         return selected
     if tested in _releases(selected):
         return tested
     return selected + ".0" * (2 - selected.count("."))  # the series' first release: `1.2` becomes `1.2.0`
+
+
+def series_of(version: str) -> str:
+    """Return `1.9` for `1.9.8`."""
+    return ".".join(version.split(".")[:2])
 
 
 def version_scalar(version: str) -> str:
@@ -167,7 +200,7 @@ def _selected_for_module(tool: str, module: PurePosixPath, folder: str, read: Re
 
 def _exact_versions(requirements: Iterable[_Requirement]) -> list[str]:
     """Return the exact versions that the units require, oldest first."""
-    return sorted({each.exact_version for each in requirements if each.exact_version}, key=_release_order)
+    return sorted({each.exact_version for each in requirements if each.exact_version}, key=release_order)
 
 
 def _default_version(kind: str, candidates: Iterable[str], accepted: VersionRange) -> str:
@@ -200,7 +233,7 @@ def _common_range(ranges: Collection[VersionRange], first_choice: str) -> Versio
     return common
 
 
-def _release_order(version: str) -> tuple[list[int], bool, str]:
+def release_order(version: str) -> tuple[list[int], bool, str]:
     """Sort by number, with a prerelease such as `1.9.0-rc1` before `1.9.0`."""
     numbers, _, prerelease = version.partition("-")
     return [int(number) for number in re.findall(r"\d+", numbers)], not prerelease, prerelease

@@ -1,0 +1,119 @@
+"""The tools and versions that a repository's own workflows install."""
+
+import json
+from typing import Any
+
+import pytest
+
+from nyl.project.scaffold.installed_tools import SETUP_ACTION
+from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW
+from nyl.project.scaffold.workflow_tools import workflow_tools
+
+CI = ".github/workflows/ci.yml"
+DOWNLOAD = "curl -LO https://github.com/gruntwork-io/terragrunt/releases/download/{}/terragrunt_linux_amd64"
+
+
+def tofu(version: Any, **fields: Any) -> dict[str, Any]:
+    return {"uses": "opentofu/setup-opentofu@v1", "with": {"tofu_version": version}, **fields}
+
+
+def job(*steps: Any, **fields: Any) -> dict[str, Any]:
+    return {"steps": steps, **fields}
+
+
+def workflow(*jobs: Any, **fields: Any) -> bytes:
+    return json.dumps({"jobs": {f"job-{number}": each for number, each in enumerate(jobs)}, **fields}).encode()
+
+
+def action(*steps: Any, **fields: Any) -> bytes:
+    return json.dumps({"runs": job(*steps), **fields}).encode()
+
+
+@pytest.mark.parametrize(
+    ("version", "pin"),
+    [
+        ("1.6.2", "1.6.2"),
+        ("v0.15.5", "0.15.5"),
+        ("1.10.0-rc1", "1.10.0-rc1"),
+        *((each, "1.9") for each in ("1.9", "1.9.x", "~1.9.2", "~> 1.9", "<1.10.0", ">=1.9.2 <1.10.0")),
+    ],
+)
+def test_a_release_or_a_series_is_a_pin(version: str, pin: str) -> None:
+    assert workflow_tools({CI: workflow(job(tofu(version)))}) == {"OpenTofu": [pin]}
+
+
+@pytest.mark.parametrize(
+    "version",
+    ["latest", "", "1.x", "^1.6.0", ">=1.6.0", "<2.0.0", "${{ vars.V }}", "${{ matrix.v }}", "${{ env.V }}", ["1.6.2"]],
+)
+def test_any_other_version_only_identifies_the_tool(version: Any) -> None:
+    assert workflow_tools({CI: workflow(job(tofu(version)))}) == {"OpenTofu": []}
+
+
+def test_the_nearest_env_sets_a_variable_and_the_newest_pin_comes_first() -> None:
+    step = tofu("${{ env.version }}")
+    jobs = job(step), job(step, env={"VERSION": "1.10.1"}), job({**step, "env": {"VERSION": "1.9.0"}})
+    files = {CI: workflow(*jobs, env={"VERSION": "1.7.3"})}
+    assert workflow_tools(files) == {"OpenTofu": ["1.10.1", "1.9.0", "1.7.3"]}
+
+
+@pytest.mark.parametrize(("applied", "pins"), [("1.6.2", ["1.6.2"]), ("latest", [])])
+def test_a_job_that_applies_overrides_the_others(applied: str, pins: list[str]) -> None:
+    jobs = job(tofu("1.8.0"), {"run": "tofu fmt"}), job(tofu(applied), {"run": "tofu apply"})
+    assert workflow_tools({CI: workflow(*jobs)}) == {"OpenTofu": pins}
+
+
+@pytest.mark.parametrize(("inputs", "pin"), [({}, "1.9.0"), ({"version": "1.7.3"}, "1.7.3")])
+def test_local_actions_and_workflows_get_their_callers_inputs(inputs: dict[str, str], pin: str) -> None:
+    declared = {"inputs": {"version": {"default": "1.9.0"}}}
+    step = tofu("${{ inputs.version }}")
+    with_action = {
+        CI: workflow(job({"uses": "./.github/actions/tools/", "with": inputs})),
+        ".github/actions/tools/action.yaml": action(step, **declared),
+    }
+    with_workflow = {
+        CI: workflow({"uses": "./.github/workflows/deploy.yml", "with": inputs}),
+        ".github/workflows/deploy.yml": workflow(job(step), on={"workflow_call": declared}),
+    }
+    assert workflow_tools(with_action) == workflow_tools(with_workflow) == {"OpenTofu": [pin]}
+
+
+def test_an_action_that_calls_itself_is_read_once() -> None:
+    call = {"uses": "./.github/actions/tools"}
+    files = {CI: workflow(job(call)), ".github/actions/tools/action.yml": action(call, tofu("1.7.3"))}
+    assert workflow_tools(files) == {"OpenTofu": ["1.7.3"]}
+
+
+@pytest.mark.parametrize(
+    "each",
+    [
+        job({"uses": "gruntwork-io/terragrunt-action@v3", "with": {"tf_version": "1.9.8", "tg_version": "1.0.3"}}),
+        {"uses": "acme/ci/deploy.yml@v1", "with": {"terraform_version": "1.9.8", "terragrunt_version": "1.0.3"}},
+        *(
+            job(
+                {"uses": "HashiCorp/setup-terraform@v3", "with": {"terraform_version": "1.9.8"}},
+                {"run": DOWNLOAD.format(version), "env": {"TG": "1.0.3"}},
+            )
+            for version in ("v1.0.3", "v${{ env.TG }}", "v${TG}", "v$TG")
+        ),
+    ],
+)
+def test_terragrunt_is_found_with_its_tool(each: Any) -> None:
+    assert workflow_tools({CI: workflow(each)}) == {"Terraform": ["1.9.8"], "Terragrunt": ["1.0.3"]}
+
+
+def test_an_input_that_is_empty_or_names_no_tool_is_ignored() -> None:
+    step = {"uses": "acme/deploy@v1", "with": {"tf_version": "1.9.8", "version": "1.9.8", "tofu_version": ""}}
+    assert workflow_tools({CI: workflow(job(step))}) == {}
+
+
+def test_nyls_files_and_those_that_github_does_not_run_are_ignored() -> None:
+    pinned = workflow(job(tofu("1.6.2")))
+    files = {PLAN_WORKFLOW: pinned, ".github/workflows/old/ci.yml": pinned, SETUP_ACTION: action(tofu("1.6.2"))}
+    assert workflow_tools({**files, CI: workflow(job({"uses": "./.github/actions/nyl-setup"}))}) == {}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+def test_a_workflow_that_was_saved_on_windows_is_read(encoding: str) -> None:
+    text = f"# déploiement\r\n{workflow(job(tofu('1.6.2'))).decode()}\r\n"
+    assert workflow_tools({CI: text.encode(encoding)}) == {"OpenTofu": ["1.6.2"]}
