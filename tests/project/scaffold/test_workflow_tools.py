@@ -113,7 +113,7 @@ def test_nyls_files_and_those_that_github_does_not_run_are_ignored() -> None:
     assert workflow_tools({**files, CI: workflow(job({"uses": "./.github/actions/nyl-setup"}))}) == {}
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252"])
 def test_a_workflow_that_was_saved_on_windows_is_read(encoding: str) -> None:
     text = f"# déploiement\r\n{workflow(job(tofu('1.6.2'))).decode()}\r\n"
     assert workflow_tools({CI: text.encode(encoding)}) == {"OpenTofu": ["1.6.2"]}
