@@ -1,6 +1,5 @@
 """Read the results of `check` blocks. The tool only warns about a failed one, so its exit code does not reveal it."""
 
-import json
 import re
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -13,10 +12,8 @@ _CHECK_BLOCK = re.compile(rb'\bcheck\s*("|[\w-]+\s*\{)')
 
 def may_have_checks(workdir: Workdir) -> bool:
     """Return whether the root module or a module that it calls may have a `check` block. It starts no process."""
-    manifest = workdir.data / "modules" / "modules.json"
     try:
-        modules = json.loads(manifest.read_bytes())["Modules"] if manifest.exists() else ()
-        directories = {workdir.folder, *(workdir.folder / module["Dir"] for module in modules)}
+        directories = {workdir.folder, *workdir.called_modules()}
         return any(_CHECK_BLOCK.search(file.read_bytes()) for each in directories for file in module_files(each))
     except (OSError, ValueError, KeyError, TypeError):
         return True

@@ -115,6 +115,15 @@ class Workdir(Struct, frozen=True, dict=True):
         """The contents of the root module's files, by name."""
         return {file.name: file.read_bytes() for file in module_files(self.folder) if file.is_file()}
 
+    def called_modules(self) -> list[Path]:
+        """Return the directories that `init` recorded for the module calls. Downloaded modules are under `data`.
+
+        Raises OSError, ValueError, KeyError or TypeError if the record cannot be read.
+        """
+        manifest = self.data / "modules" / "modules.json"
+        modules = json.loads(manifest.read_bytes())["Modules"] if manifest.exists() else ()
+        return [self.folder / module["Dir"] for module in modules if module["Key"]]  # The root module has no key.
+
     @property
     def var_options(self) -> tuple[str, ...]:
         """The `-var` and `-var-file` options, which set Terraform's input variables."""

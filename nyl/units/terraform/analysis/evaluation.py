@@ -26,6 +26,7 @@ from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.syntax import TEMPLATE, Expression, HclBlock
 from nyl.units.terraform.analysis.values import (
     ANY,
+    CLONE,
     FAILURE,
     FUNCTIONS,
     Choice,
@@ -285,6 +286,8 @@ class Scope:
         if name.startswith("file") or name == "templatefile":
             padded = [*arguments, ANY, ANY]  # a missing argument is unknown
             return either(self._read(name, padded, Location(frame.files[-1], line), frame))
+        if name == "basename" and any(map(_may_be_repository_root, arguments)):
+            self._reads.checkout_names.add(Location(frame.files[-1], line))
         function = self._reads.absolute if name == "abspath" else FUNCTIONS.get(name)
         return self._apply(function, arguments) if function else ANY
 
@@ -306,6 +309,10 @@ class Scope:
         names = {key: apply(lookup, variables, key) for key, _ in elements(variables)}
         for file, template in self._reads.templates(set(files) - set(caller.files)):
             self.evaluate(template.attributes[TEMPLATE], Frame((*caller.files, file), names, caller.ignores_errors))
+
+
+def _may_be_repository_root(path: Value) -> bool:
+    return any(isinstance(option, str) and option.rstrip("/") == CLONE for option in options(path))
 
 
 def _possible_strings(value: Value) -> tuple[str, ...]:

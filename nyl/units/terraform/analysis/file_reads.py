@@ -81,6 +81,8 @@ class FileReads:
         self.missing_modules: set[Location] = set()
         self.archived: set[tuple[Location, str]] = set()
         """The `archive_file` blocks, with each path that they may pack."""
+        self.checkout_names: set[Location] = set()
+        """The calls of `basename` that can return the name of the repository's directory."""
 
     def absolute(self, path: str) -> str:
         """Evaluate Terraform's `abspath`: `../shared` in the root module `infra/app` is `CLONE/infra/shared`."""

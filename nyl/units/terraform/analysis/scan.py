@@ -17,6 +17,7 @@ and `CLONE` for the absolute path of the repository root. `is_known` accepts onl
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from functools import cache, partial
 
 from nyl.core.diagnostics import Location
@@ -29,7 +30,7 @@ from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan
 from nyl.units.terraform.analysis.scan_warnings import file_warnings, unpinned_modules, unpinned_warnings
 from nyl.units.terraform.analysis.syntax import HclBlock
 from nyl.units.terraform.analysis.values import ANY, CLONE, Choice, Value, either, is_known
-from nyl.units.terraform.analysis.variables import automatic_var_files
+from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
 
 _COMMAND_ARGUMENTS = ("command", "commands", "program", "interpreter", "args", "working_dir")
 _ARGUMENTS_THAT_READ_NO_FILE = ("description", "tags", "output_path", "destination", "inline")
@@ -96,6 +97,15 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
         # Whether the plan can change although the commit stays the same.
         has_outside_inputs=any(map(_reads_changing_data, blocks)) or bool(unpinned),
     )
+
+
+def checkout_name_calls(tree: SourceTree, root: str, program: str, variables: RootVariables) -> set[Location]:
+    """Return where a root module and its local modules can compute the name of the repository's directory."""
+    reads = FileReads(tree, root, program)
+    scope = Scope(reads.module(root), variables.value, variables.workspace, reads)
+    with suppress(RecursionError):  # After a very long chain of references, report the calls that were reached.
+        list(_scan_module(scope, reads))
+    return reads.checkout_names
 
 
 def _workspace(module: Module, variables: RecordingVariables) -> Value:

@@ -13,14 +13,13 @@ alternatives, which `options` lists. `config.blocks` returns each block's locati
 import os
 import posixpath
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 from nyl.core.diagnostics import Location
 from nyl.units.driver import ExecutionContext
-from nyl.units.source_tree import ResolvedPath, SourceTree
-from nyl.units.terraform.analysis.file_reads import SYMLINK
+from nyl.units.terraform.analysis.checkout_tree import CheckoutTree
 from nyl.units.terraform.analysis.terragrunt.config import CHECKOUT_NAME, TerragruntConfig, strings
 from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, generated_backends, state_variables
 from nyl.units.terraform.analysis.values import ANY, CLONE, Value, elements, is_known, options
@@ -50,9 +49,7 @@ def read_config(spec: Mapping[str, Any], context: ExecutionContext) -> Terragrun
     """Read the configuration with the environment variables that Terragrunt receives."""
     root = checkout_root(context)
     directory = os.path.relpath(context.located(spec["source"]["path"], SOURCE).resolve(), root)
-    return TerragruntConfig(
-        _CheckoutTree(root), "" if directory == "." else directory, context.variables.get
-    ).evaluate()
+    return TerragruntConfig(CheckoutTree(root), "" if directory == "." else directory, context.variables.get).evaluate()
 
 
 def spec_problems(spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
@@ -95,22 +92,18 @@ def _extra_argument_problems(config: TerragruntConfig) -> Iterator[tuple[str, st
 
 def _checkout_uses(config: TerragruntConfig) -> Iterator[tuple[Location, str]]:
     """Yield the location and description of each setting that depends on the checkout's name or path."""
-
-    def has_checkout_name(value: Value) -> bool:
-        return any(CHECKOUT_NAME in text for text in strings(value))
-
     for name in ("remote_state", "generate"):  # as attributes; the blocks are checked below
-        if has_checkout_name(config.setting(name)):
+        if _has_checkout_name(config.setting(name)):
             yield Location(config.path), f"`{name}`"
     for location, attribute in config.blocks("remote_state")[-1:]:  # the last block takes precedence
         kind = attribute("backend")
         settings = attribute("config")
-        if has_checkout_name(settings) or _state_depends_on_path(kind, elements(settings)):
+        if _has_checkout_name(settings) or _state_depends_on_path(kind, elements(settings)):
             yield location, "`remote_state`"
     for location, attribute in config.blocks("generate"):
         backends = generated_backends(attribute("contents"))
         depends_on_path_by_backend = (_state_depends_on_path(kind, settings.items()) for kind, settings in backends)
-        if has_checkout_name(attribute("contents")) or any(depends_on_path_by_backend):
+        if _has_checkout_name(attribute("contents")) or any(depends_on_path_by_backend):
             yield location, "the `generate` block"
     inputs = {
         key: (location, value)
@@ -118,8 +111,23 @@ def _checkout_uses(config: TerragruntConfig) -> Iterator[tuple[Location, str]]:
         for key, value in elements(attribute("inputs"))
     }
     for key, (location, value) in inputs.items():
-        if has_checkout_name(value):
+        if _has_checkout_name(value):
             yield Location(location.file), f"input `{key}`" if is_known(key) else "an input"
+
+
+def checkout_name_in_commands(config: TerragruntConfig) -> Iterator[Location]:
+    """Yield the hooks and `extra_arguments` that use the checkout's name, and may pass it to a plan.
+
+    Unlike an input, such a block may be harmless, as when a hook only prints the name.
+    """
+    for kind in ("extra_arguments", "before_hook", "after_hook"):
+        for location, attribute in config.blocks("terraform", kind):
+            if _has_checkout_name([attribute(name) for name in ("arguments", "env_vars", "execute")]):
+                yield location
+
+
+def _has_checkout_name(value: Value) -> bool:
+    return any(CHECKOUT_NAME in text for text in strings(value))
 
 
 def _state_depends_on_path(backend: Value, settings: Iterable[tuple[Value, Value]]) -> bool:
@@ -202,37 +210,3 @@ def _withheld_settings(config: TerragruntConfig, start: Start, received: Mapping
             yield Withheld.that(name, "selects the state", stops=True, alternative=SET_VALUE)
         else:
             yield Withheld.that(name, effects[name], stops=True)
-
-
-class _CheckoutTree(SourceTree):
-    """The files of a checkout, as far as evaluating a configuration needs them."""
-
-    def __init__(self, root: Path) -> None:
-        self._root = root
-
-    def is_directory(self, path: str) -> bool:
-        return os.path.isdir(self._root / path)  # noqa: PTH112 (Path raises if the name is too long)
-
-    def is_file(self, path: str) -> bool:
-        return os.path.isfile(self._root / path)  # noqa: PTH113
-
-    def mode(self, path: str) -> str | None:
-        return "100644" if self.is_file(path) else None
-
-    def modes(self, directory: str) -> list[tuple[str, str]]:
-        entries = (self._root / directory).rglob("*") if self.is_directory(directory) else ()
-        found = (path for path in entries if path.is_symlink() or path.is_file())
-        return [(str(path.relative_to(self._root)), SYMLINK if path.is_symlink() else "100644") for path in found]
-
-    def submodules_above(self, path: str) -> list[str]:
-        return []
-
-    def resolve(self, path: str) -> ResolvedPath:
-        real = os.path.relpath(os.path.realpath(self._root / path), self._root)
-        is_outside = real.split("/")[0] == ".."
-        if is_outside:
-            return ResolvedPath(None, ())
-        return ResolvedPath("" if real == "." else real, ())
-
-    def parse(self, namespace: str, paths: Iterable[str], parser: Callable[[bytes], Any]) -> dict[str, Any]:
-        return {path: parser((self._root / path).read_bytes()) for path in paths if self.is_file(path)}
