@@ -23,6 +23,7 @@ from nyl.core.diagnostics import Location
 from nyl.core.structs import replace
 from nyl.units.terraform.analysis.configuration import Module, is_local_source
 from nyl.units.terraform.analysis.file_reads import FileReads
+from nyl.units.terraform.analysis.repeats import Repeats, identity
 from nyl.units.terraform.analysis.syntax import TEMPLATE, Expression, HclBlock
 from nyl.units.terraform.analysis.values import (
     ANY,
@@ -52,10 +53,16 @@ class Frame(Struct, frozen=True):
     """Loop and template variables."""
     ignores_errors: bool = False
     """True inside `try` and `can`, where a missing file changes the result instead of failing."""
+    repeats: Repeats | None = None
+    """Shared by the iterations of the enclosing loops. None outside a loop."""
+
+    def in_loop(self) -> "Frame":
+        """Return the frame from which to `bind` each iteration of a loop."""
+        return self if self.repeats else replace(self, repeats=Repeats())
 
     def bind(self, names: Mapping[str, Value]) -> "Frame":
         """Return the same context with more variables."""
-        return Frame(self.files, {**self.names, **names}, self.ignores_errors)
+        return Frame(self.files, {**self.names, **names}, self.ignores_errors, self.repeats)
 
 
 class Scope:
@@ -120,7 +127,8 @@ class Scope:
         if not pairs:
             # Terraform validates a block even if it has no instances, so evaluate it once without a key or value.
             pairs = [(FAILURE, FAILURE)]
-        return [frame.bind({name: {"key": key, "value": value}}) for key, value in pairs]
+        loop = frame.in_loop()
+        return [loop.bind({name: {"key": key, "value": value}}) for key, value in pairs]
 
     def children(self, call: HclBlock) -> list["Scope"]:
         """Return the local modules that a `module` block can refer to: several if its `source` is not fully known."""
@@ -147,19 +155,30 @@ class Scope:
             return detail
         if kind == "name":
             return self._name(detail, frame)
+        if kind not in ("if", "for", "call"):
+            return self._combine(kind, detail, [self.evaluate(operand, frame) for operand in operands])
+        repeats = frame.repeats
+        key = repeats.key(expression, frame.names) if repeats else None
+        if repeats and key in repeats.results:
+            return repeats.results[key]
         if kind == "if":
-            condition, if_true, if_false = operands
-            outcome = self.evaluate(condition, frame)
-            branches = [if_true, if_false]
-            if isinstance(outcome, bool):
-                branches = [if_true if outcome else if_false]
-            return either([self.evaluate(branch, frame) for branch in branches])
-        if kind == "for":
-            return self._loop(detail, operands, frame)
-        if kind == "call":
+            value = either([self.evaluate(branch, frame) for branch in self._branches(operands, frame)])
+        elif kind == "for":
+            value = self._loop(detail, operands, frame)
+        else:
             function_name, line = detail
-            return self._call(function_name, line, operands, frame)
-        return self._combine(kind, detail, [self.evaluate(operand, frame) for operand in operands])
+            value = self._call(function_name, line, operands, frame)
+        if repeats:
+            repeats.offer(key, value)
+        return value
+
+    def _branches(self, operands: Sequence[Expression], frame: Frame) -> list[Expression]:
+        """Return the results that `condition ? if_true : if_false` can select."""
+        condition, if_true, if_false = operands
+        outcome = self.evaluate(condition, frame)
+        if isinstance(outcome, bool):
+            return [if_true if outcome else if_false]
+        return [if_true, if_false]
 
     def _combine(self, kind: str, symbol: str, values: list[Value]) -> Value:
         """Compute an expression from its evaluated operands. Only an operator has a `symbol`, such as `==`."""
@@ -180,9 +199,13 @@ class Scope:
         With `for_each = toset([for ...])`, every instance's `each.value` is the same choice of all items. Evaluating
         `upper(each.value)` again for each instance would take quadratic time.
         """
-        if Choice not in map(type, arguments):
-            return apply(function, *arguments)
-        key = (function, *(each if isinstance(each, str) else id(each) for each in arguments))
+        match arguments:
+            case [collection, str(name), *default] if function is lookup and ANY in name:
+                # Every unknown key, as in `local.sizes[each.key]`, selects the same choice of all elements.
+                arguments = [collection, ANY, *default]
+            case _ if Choice not in map(type, arguments):
+                return apply(function, *arguments)
+        key = (function, *map(identity, arguments))
         if key not in self._results:
             self._results[key] = (apply(function, *arguments), arguments)
         result, _arguments = self._results[key]
@@ -260,9 +283,10 @@ class Scope:
         key_name, value_name = names
         source, condition, result, *map_key = operands
         collection = self.evaluate(source, frame)
+        loop = frame.in_loop()
         pairs = []
         for key, value in elements(collection):
-            inner = frame.bind({key_name: key, value_name: value})
+            inner = loop.bind({key_name: key, value_name: value})
             included = self.evaluate(condition, inner)
             if included is False:
                 continue

@@ -26,9 +26,10 @@ from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import Module, version_files
 from nyl.units.terraform.analysis.evaluation import Frame, Scope
 from nyl.units.terraform.analysis.file_reads import SYMLINK, FileReads
+from nyl.units.terraform.analysis.repeats import identity
 from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan
 from nyl.units.terraform.analysis.scan_warnings import file_warnings, unpinned_modules, unpinned_warnings
-from nyl.units.terraform.analysis.syntax import HclBlock
+from nyl.units.terraform.analysis.syntax import Expression, HclBlock
 from nyl.units.terraform.analysis.values import ANY, CLONE, Choice, Value, either, is_known
 from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
 
@@ -133,14 +134,26 @@ def block_arguments(scope: Scope, block: HclBlock, outer: Frame) -> Iterator[tup
     """Evaluate the arguments of every instance of a block and of its nested blocks.
 
     A `Frame` has an expression's file and loop variables. With `for_each`, each instance gets one that defines `each`.
+    An argument that has the same value in several instances may be yielded only once.
     """
+    evaluated = set()
+    for name, expression, frame in _argument_expressions(scope, block, outer):
+        if frame.repeats:
+            key = (frame.repeats, name, frame.repeats.key(expression, frame.names))
+            if key in evaluated:
+                continue
+            evaluated.add(key)
+        yield name, scope.evaluate(expression, frame)
+
+
+def _argument_expressions(scope: Scope, block: HclBlock, outer: Frame) -> Iterator[tuple[str, Expression, Frame]]:
     for frame in scope.instances(block, outer):
         for name, expression in block.attributes.items():
             is_loop = name == "for_each" and block.type != "locals"  # `scope.instances` has evaluated it
             if not is_loop:
-                yield name, scope.evaluate(expression, frame)
+                yield name, expression, frame
         for nested in block.blocks:
-            yield from block_arguments(scope, nested, frame)
+            yield from _argument_expressions(scope, nested, frame)
 
 
 def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: FileReads) -> None:
@@ -149,10 +162,10 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
     seen = set()  # the instances of a block share most of their values
     while queue:
         name, value = queue.pop()
-        identity = (name, value if isinstance(value, str) else id(value))
-        if name in _ARGUMENTS_THAT_READ_NO_FILE or identity in seen:
+        argument = (name, identity(value))
+        if name in _ARGUMENTS_THAT_READ_NO_FILE or argument in seen:
             continue
-        seen.add(identity)
+        seen.add(argument)
         if isinstance(value, Choice):  # one of several values, as from `var.unknown ? "a.sh" : "b.sh"`
             queue += [(name, option) for option in value.options]
         elif isinstance(value, list):

@@ -5,6 +5,7 @@ import json
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +13,7 @@ from nyl.core.cache import Cache
 from nyl.git.trees import TreeListing
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
+from nyl.units.terraform.analysis import values
 from nyl.units.terraform.analysis.configuration import NOT_LITERAL, read_module
 from nyl.units.terraform.analysis.input_discovery import discover_inputs
 from nyl.units.terraform.analysis.values import FUNCTIONS
@@ -279,3 +281,43 @@ def test_each_item_of_a_computed_set_is_evaluated_once(monkeypatch) -> None:
     monkeypatch.setitem(FUNCTIONS, "upper", calls.append)
     discover(with_computed_set('upper("${each.value}!")'))
     assert len(calls) == 301
+
+
+JOINED = 'join("-", ["app", each.value])'
+COMPUTED = "toset([for name in keys(local.sizes) : lower(name)])"
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        f'resource "x" "y" {{\nfor_each = {COMPUTED}\nz = {JOINED}\n}}',
+        f'resource "x" "y" {{\nfor_each = {COMPUTED}\nz = {{ a = each.key, b = {JOINED} }}\n}}',
+        f'resource "x" "y" {{\nfor_each = {COMPUTED}\nnested {{ z = [for a in [1] : [{JOINED}]] }}\n}}',
+        f'resource "x" "y" {{\nfor_each = {COMPUTED}\nz = upper(local.sizes[each.key])\n}}',
+        f'module "m" {{\nfor_each = {COMPUTED}\nsource = "../lib"\nz = {JOINED}\n}}',
+        output(f'[for name in {COMPUTED} : join("-", ["app", name])]'),
+    ],
+    ids=["argument", "map", "nested block", "lookup", "module", "for"],
+)
+def test_the_work_for_a_computed_set_grows_with_its_size(block: str, monkeypatch) -> None:
+    def calls(size: int) -> int:
+        sizes = json.dumps({f"n{number}": f"s{number}" for number in range(size)})
+        monkeypatch.setattr(values, "_call_or_any", counter := Mock(wraps=call))
+        discover(f"locals {{ sizes = {sizes} }}\n{block}", {"lib/main.tf": 'variable "z" {}\n' + output("var.z")})
+        return counter.call_count
+
+    call = values._call_or_any
+    assert 100 < calls(100) <= 10 * calls(10)
+
+
+@pytest.mark.parametrize(
+    ("for_each", "name"),
+    [
+        ('{ a = "same", b = "same" }', "each.key"),
+        ('{ one = "a", two = "b" }', "each.value"),
+        ('{ one = ["a"], two = ["b"] }', "one([for name in each.value : lower(name)])"),
+        ('{ one = "a", two = "b" }', 'lookup(each, "value")'),
+    ],
+)
+def test_instances_with_different_values_read_their_own_files(for_each: str, name: str) -> None:
+    assert added(f'resource "x" "y" {{\nfor_each = {for_each}\nz = file("../data/${{{name}}}.json")\n}}') == {A, B}
