@@ -17,8 +17,9 @@ import fnmatch
 import json
 import posixpath
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from itertools import accumulate
 
 from nyl.core.diagnostics import Location
@@ -28,7 +29,7 @@ from nyl.units.terraform.analysis.configuration import SUFFIXES, Module, parse_f
 from nyl.units.terraform.analysis.syntax import TEMPLATE, HclBlock
 from nyl.units.terraform.analysis.values import ANY, CLONE, Value, is_known, to_set
 
-_Matches = dict[str, tuple[str, ...]]
+_Matches = Mapping[str, tuple[str, ...]]
 """Maps each matching path to the Git entries needed to read it: any symlinks on the way, and then the file."""
 
 SYMLINK = "120000"  # Git's file modes
@@ -255,38 +256,44 @@ class FileReads:
 
     def _match(self, glob: str, suffix: str = "") -> _Matches:
         """Match the paths that consist of `glob` followed by the regular expression `suffix`."""
-        if (glob, suffix) in self._matches:
-            return self._matches[glob, suffix]
-        tokens = _GLOB_TOKEN.findall(glob)
-        regex = "".join(map(_regex, tokens)) + suffix  # not compiled in advance: most globs have no candidates
-        is_recursive = "**" in glob or ANY in glob
-        matches: _Matches = {}
-        for path, mode, entries in self._walk(_fixed_prefix(tokens), ()):
-            # The tree does not list a submodule's files, so a submodule matches if the glob can reach into it.
-            is_reachable_submodule = mode == _SUBMODULE and (is_recursive or path.count("/") < glob.count("/"))
-            if re.fullmatch(regex, path, re.DOTALL) or is_reachable_submodule:
-                matches[path] = entries
-        self._matches[glob, suffix] = matches
-        return matches
+        if (glob, suffix) not in self._matches:
+            # A search can cover the whole repository, so all root modules in the tree share its result.
+            search = partial(_search, glob, suffix)
+            self._matches[glob, suffix] = self.tree.remember(("terraform-matches", glob, suffix), search)
+        return self._matches[glob, suffix]
 
-    def _walk(self, path: str, ancestors: tuple[str, ...]) -> Iterator[tuple[str, str, tuple[str, ...]]]:
-        """Yield the path, the Git mode and the entries (see `_Matches`) of each file at or under `path`.
 
-        Symlinks are followed, except back to `ancestors`, the directories that are already being walked.
-        """
-        resolved = self.tree.resolve(path)
-        real = resolved.path
-        if real is None or real in ancestors:
-            return
-        if own_mode := self.tree.mode(real):
-            yield path, own_mode, (*resolved.symlinks, real)
-        yield from ((path, _SUBMODULE, (root,)) for root in self.tree.submodules_above(real))
-        for file, mode in self.tree.modes(real):
-            name = posixpath.join(path, file[len(real) :].lstrip("/"))
-            if mode == SYMLINK:
-                yield from self._walk(name, (*ancestors, real))
-            else:
-                yield name, mode, (*resolved.symlinks, file)
+def _search(glob: str, suffix: str, tree: SourceTree) -> _Matches:
+    tokens = _GLOB_TOKEN.findall(glob)
+    regex = "".join(map(_regex, tokens)) + suffix  # not compiled in advance: most globs have no candidates
+    is_recursive = "**" in glob or ANY in glob
+    matches: dict[str, tuple[str, ...]] = {}
+    for path, mode, entries in _walk(tree, _fixed_prefix(tokens), ()):
+        # The tree does not list a submodule's files, so a submodule matches if the glob can reach into it.
+        is_reachable_submodule = mode == _SUBMODULE and (is_recursive or path.count("/") < glob.count("/"))
+        if re.fullmatch(regex, path, re.DOTALL) or is_reachable_submodule:
+            matches[path] = entries
+    return matches
+
+
+def _walk(tree: SourceTree, path: str, ancestors: tuple[str, ...]) -> Iterator[tuple[str, str, tuple[str, ...]]]:
+    """Yield the path, the Git mode and the entries (see `_Matches`) of each file at or under `path`.
+
+    Symlinks are followed, except back to `ancestors`, the directories that are already being walked.
+    """
+    resolved = tree.resolve(path)
+    real = resolved.path
+    if real is None or real in ancestors:
+        return
+    if own_mode := tree.mode(real):
+        yield path, own_mode, (*resolved.symlinks, real)
+    yield from ((path, _SUBMODULE, (root,)) for root in tree.submodules_above(real))
+    for file, mode in tree.modes(real):
+        name = posixpath.join(path, file[len(real) :].lstrip("/"))
+        if mode == SYMLINK:
+            yield from _walk(tree, name, (*ancestors, real))
+        else:
+            yield name, mode, (*resolved.symlinks, file)
 
 
 def is_hidden(path: str) -> bool:

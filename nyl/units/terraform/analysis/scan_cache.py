@@ -32,7 +32,7 @@ _Query: TypeAlias = tuple[str, str]
 _VariableSet: TypeAlias = list[list[str]]
 """The variable queries of one scan in JSON form, such as `[["value", "stage"], ["workspace", ""]]`."""
 
-_NAMESPACE = "terraform-inputs/11"
+_NAMESPACE = "terraform-inputs/12"
 """The name and format version of the table on disk. A tree also keeps its `_ScanCache` in memory under this key."""
 _MAX_VARIABLE_SETS = 16
 _TREE_QUERIES: Mapping[str, Callable[[SourceTree, str], Any]] = {
@@ -206,7 +206,8 @@ class _ScanCache:
         answers = []
         for query, path in queries:
             if (query, path) not in self._answers:
-                self._answers[query, path] = repr(_TREE_QUERIES[query](self._tree, path))
+                # Hash each answer once, because the listing of a large directory can be in every unit's queries.
+                self._answers[query, path] = _digest(_TREE_QUERIES[query](self._tree, path))
             answers.append(self._answers[query, path])
         return _digest(answers)
 

@@ -150,6 +150,21 @@ def test_a_missing_file_is_found_in_another_workspace_or_a_new_submodule(cache: 
     assert "dev" in discover(tree_of({**files, "dev": "submodule"}, cache), workspace="dev").required
 
 
+def test_root_modules_share_a_search_and_each_notices_a_new_match(cache: Cache) -> None:
+    def scripts(tree: SourceTree, root: str) -> set[str]:
+        source = DeclaredSource(tree, "", {})
+        found = input_discovery.discover_inputs({"source": {"path": root}}, "tofu", source, source)
+        return set(found.required) - {f"{root}/main.tf"}
+
+    main = 'output "a" { value = fileset("${path.module}/..", "**/run.sh") }'
+    files = {"a/main.tf": main, "b/main.tf": main, "web/run.sh": ""}
+    tree = tree_of(files, cache)
+    with patch.object(tree, "modes", wraps=tree.modes) as listings:
+        assert scripts(tree, "a") == scripts(tree, "b") == {"web/run.sh"}
+    assert listings.call_count == 1
+    assert scripts(tree_of({**files, "api/run.sh": ""}, cache), "b") == {"api/run.sh", "web/run.sh"}
+
+
 def test_a_long_chain_of_local_values_is_followed() -> None:
     chain = "".join(f"v{number + 1} = local.v{number}\n" for number in range(500))
     main = f'locals {{\nv0 = "../data/a"\n{chain}}}\noutput "a" {{ value = file(local.v500) }}'
