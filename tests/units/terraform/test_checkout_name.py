@@ -163,3 +163,12 @@ def test_a_hook_may_print_the_name(tmp_path: Path) -> None:
     )
     assert deployed(module) == "1"
     assert "in checkout" in module.text
+
+
+@pytest.mark.tools
+def test_terragrunts_copy_of_a_module_may_use_its_own_directory(tmp_path: Path) -> None:
+    module = Terragrunt(tmp_path / "unit")
+    too_long_for_a_path = f"{'a' * 5000}/b"
+    module.write(LOCAL + resource(f'["checkout", basename(path.cwd), "{too_long_for_a_path}"]'))
+    module.configure("")
+    assert deployed(module)[0] == "checkout"
