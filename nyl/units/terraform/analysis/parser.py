@@ -43,6 +43,14 @@ class _Block(NamedTuple):
     blocks: list["_Block"]
 
 
+class BlockRanges(NamedTuple):
+    """The byte ranges of a block: the text between its braces, and each attribute's value."""
+
+    label: str
+    body: slice
+    values: Mapping[str, slice]
+
+
 def parse(format: Format, content: bytes) -> Sequence[Any]:
     """Parse a file into a root block, `[type, labels, line, attributes, blocks]`, whose type is "".
 
@@ -62,17 +70,23 @@ def parse(format: Format, content: bytes) -> Sequence[Any]:
         return _Block("", (), 0, {}, [_Block(SYNTAX_ERROR, (), getattr(error, "lineno", 0), {}, [])])
 
 
-def attribute_ranges(content: bytes, block: str, attribute: str) -> list[tuple[int, int]]:
-    """Return the byte ranges of an attribute's value in the top-level HCL blocks of a type. Raises SyntaxError."""
+def block_ranges(content: bytes, kind: str) -> list[BlockRanges]:
+    """Return the positions of the top-level HCL blocks of a type. Raises SyntaxError."""
     # The grammar rejects 1e3. Another digit in place of the `e` keeps all offsets.
     for text in (content, re.sub(rb"(?<=\d)[eE](?=[-+]?\d+\b)", b"0", content)):
         root = Parser(_HCL).parse(text + b"\n").root_node
         if not root.has_error:
-            attributes = (
-                node for each in _in_body(root, "block", block) for node in _in_body(each, "attribute", attribute)
-            )
-            return [node.children[-1].byte_range for node in attributes]  # the last child is the value
+            return [_ranges(block, content) for block in _in_body(root, "block", kind)]
     raise SyntaxError
+
+
+def _ranges(block: Node, content: bytes) -> BlockRanges:
+    _, *labels = (content[slice(*child.byte_range)] for child in _children(block, "identifier", "string_lit"))
+    opening, closing = _children(block, "block_start", "block_end")
+    attributes = (item for body in _children(block, "body") for item in _children(body, "attribute"))
+    values = {_text(item.children[0]): slice(*item.children[-1].byte_range) for item in attributes}
+    label = b"".join(labels).decode(errors="replace").strip('"')
+    return BlockRanges(label, slice(opening.end_byte, closing.start_byte), values)
 
 
 def _in_body(node: Node, kind: str, name: str) -> Iterator[Node]:

@@ -39,6 +39,11 @@ def is_missing_output(error: str) -> bool:
     return bool(_MISSING_OUTPUT.search(error))
 
 
+def unresolved_dependencies(output: str) -> set[str]:
+    """Return the labels of the `dependency` blocks whose outputs Terragrunt failed to get."""
+    return set(re.findall(r'^\* resolving dependency "([^"]+)" outputs', output, re.MULTILINE))
+
+
 def _summary(heading: str, lines: list[str]) -> str:
     """Summarize an entry. For a failed command, use that command's first error."""
     dependency, is_unapplied, _ = heading.partition(" is a dependency of ")

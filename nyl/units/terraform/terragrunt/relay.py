@@ -21,7 +21,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from hashlib import sha256
 from itertools import pairwise
@@ -35,6 +35,9 @@ SETTINGS = "NYL_TERRAGRUNT"
 * `expected`: the words that identify the requested call, such as `["destroy"]`.
 * `command`: the subcommand to run for that call, such as `apply`. If it is null, the call is only recorded.
 * `saved_plan`: for an apply, the keyword arguments of `for_saved_plan`.
+* `generated`: globs for the generated files that must be the same for a plan and its apply.
+* `variable_options`: for an apply that Terragrunt runs without the plan's path, the keyword arguments of
+  `with_plan_file`.
 """
 UNIT_LIBRARY_PATH = "NYL_UNIT_LIBRARY_PATH"
 """Set if LD_LIBRARY_PATH was changed to start Python. Contains `=` and the unit's value, if the unit has one."""
@@ -50,7 +53,12 @@ _PLAN_RECORD = "plan.json"
 """The record of the last `plan`, which an apply is checked against."""
 _INPUT_PREFIXES = ("TF_VAR_", "TF_WORKSPACE")
 """The prefixes of the environment variables that must be the same for a plan and its apply."""
-_VAR_FILES = ("terraform.tfvars", "terraform.tfvars.json", "*.auto.tfvars", "*.auto.tfvars.json")
+VAR_FILES = ("terraform.tfvars", "terraform.tfvars.json", "*.auto.tfvars", "*.auto.tfvars.json")
+_LOGIN = re.compile(
+    r"assume_role\w*|role_arn|profile|(access|secret)_key|(access_)?token|credentials|impersonate_service_account\w*"
+    r"|client_(id|secret)|username|password"
+)
+"""The settings of a provider or backend that select who logs in, and not what is deployed."""
 _TAKES_VALUE = re.compile(
     r"--?(backup|deprecation|json-into|lock-timeout|parallelism|replace|state(-out)?|(exclude|target|var)(-file)?)"
 )
@@ -94,13 +102,16 @@ def _run_requested(settings: dict[str, Any], arguments: list[str]) -> int:
     """Record the call, run the tool and add its exit code. An apply with other settings than its plan does not run."""
     file = Path(settings["records"], CALL)
     command = settings["command"]
-    call = _describe(arguments, settings["root"])
+    call = _describe(arguments, settings["root"], settings["generated"])
     if command == "plan":
         file.with_name(_PLAN_RECORD).write_text(json.dumps(call), "utf-8")
     elif "saved_plan" in settings:
-        call = for_saved_plan(call, json.loads(file.with_name(_PLAN_RECORD).read_bytes()), **settings["saved_plan"])
+        plan = json.loads(file.with_name(_PLAN_RECORD).read_bytes())
+        if "variable_options" in settings:
+            call = with_plan_file(call, plan, **settings["variable_options"])
+        call = for_saved_plan(call, plan, **settings["saved_plan"])
     file.write_text(json.dumps(call), "utf-8")
-    if call["unplanned"]:
+    if call["unplanned"] or call["by_command"]:
         return 1
     argv = [settings["tool"], command, *call["arguments"]]
     # nyl signals the whole process group, including the tool. Terragrunt also forwards the signal to this process.
@@ -128,18 +139,41 @@ def copy_plan(arguments: list[str], directory: Path, root: Path) -> None:
                 shutil.copyfile(paths[-1], path)
 
 
-def _describe(arguments: list[str], root: str) -> dict[str, Any]:
-    """Return the record of a call. `status` becomes the tool's exit code, and `for_saved_plan` fills `unplanned`."""
+def _describe(arguments: list[str], root: str, generated: Iterable[str]) -> dict[str, Any]:
+    """Return the record of a call. `status` becomes the tool's exit code, and `for_saved_plan` fills the two lists."""
     directory = Path.cwd()
-    files = (file for pattern in _VAR_FILES for file in directory.glob(pattern) if file.is_file())
     return {
         "directory": str(directory),
         "arguments": arguments,
         "variables": with_relative_paths(os.environ, root, str(directory)),
-        "files": {file.name: sha256(file.read_bytes()).hexdigest() for file in files},
+        "files": {name: sha256(content).hexdigest() for name, content in _read(VAR_FILES).items()},
+        "generated": {name: sha256(without_logins(text)).hexdigest() for name, text in _read(generated).items()},
         "unplanned": [],
+        "by_command": [],
         "status": None,
     }
+
+
+def _read(globs: Iterable[str]) -> dict[str, bytes]:
+    return {str(file): file.read_bytes() for pattern in globs for file in Path().glob(pattern) if file.is_file()}
+
+
+def without_logins(content: bytes) -> bytes:
+    """Drop the lines of a generated file that deploy nothing: logins such as `assume_role`, and top-level comments."""
+    kept = []
+    blocks: list[str] = []  # the first word of each line whose brace is still open
+    for line in content.splitlines():
+        word = re.split(rb"[^\w-]", line.strip())[0].decode()
+        outermost, *inner = [*blocks, word]
+        is_settings = outermost in ("provider", "terraform")
+        is_login = is_settings and "default_tags" not in inner and any(map(_LOGIN.fullmatch, inner))
+        # Inside a resource, such a line may be part of a heredoc.
+        is_filler = (is_settings or not blocks) and line.strip()[:1] in (b"", b"#")
+        if not (is_login or is_filler):
+            kept.append(line)
+        opened = 0 if is_filler else line.count(b"{") - line.count(b"}")
+        blocks = blocks[:opened] if opened < 0 else blocks + [word] * opened
+    return b"\n".join(kept)
 
 
 def with_relative_paths(variables: Mapping[str, str], root: str, directory: str) -> dict[str, str]:
@@ -150,8 +184,49 @@ def with_relative_paths(variables: Mapping[str, str], root: str, directory: str)
     return {**variables, **inputs}
 
 
+def with_plan_file(
+    call: Mapping[str, Any], plan: Mapping[str, Any], *, appended: list[str], names: list[str]
+) -> dict[str, Any]:
+    """Check the variable options of an apply against those of its plan, and replace them with `appended`.
+
+    `appended` has nyl's variable options and the plan's path. The variables in `names` are compared. A variable file
+    that only the plan has is accepted, because teams that save plans commonly pass their files only to `plan`.
+    """
+    words = joined_variable_options(call["arguments"])
+    planned = joined_variable_options(plan["arguments"])
+    differing = [name for name in names if _assignment(words, name) != _assignment(planned, name)]
+    differences = [f"the variable `{name}`" for name in differing]
+    files = (word.partition("=")[2] for word in words if word.startswith("-var-file=") and word not in planned)
+    differences += [f"the variable file {Path(file).name}" for file in files]
+    kept = [word for word in words if not word.startswith(("-var=", "-var-file="))]
+    return {**call, "arguments": [*kept, *appended], "by_command": differences}
+
+
+def joined_variable_options(words: Iterable[str]) -> list[str]:
+    """Write each variable option as one word, such as `-var=a=1` for `-var a=1`."""
+    joined: list[str] = []
+    for word in words:
+        if joined[-1:] in (["-var"], ["-var-file"]):
+            joined[-1] += f"={word}"
+        else:
+            joined.append(word)
+    return joined
+
+
+def _assignment(words: list[str], name: str) -> list[str]:
+    """Return the `-var` option that takes effect for a variable, if there is one."""
+    return [word for word in words if word.startswith(f"-var={name}=")][-1:]
+
+
 def for_saved_plan(
-    call: Mapping[str, Any], plan: Mapping[str, Any], *, is_teardown: bool, shared: list[str], options: list[str]
+    call: Mapping[str, Any],
+    plan: Mapping[str, Any],
+    *,
+    is_teardown: bool,
+    shared: list[str],
+    options: list[str],
+    by_command: list[str],
+    ephemeral: list[str],
 ) -> dict[str, Any]:
     """Check the record of an apply against that of its plan, and return it with the plan's input variables.
 
@@ -160,6 +235,9 @@ def for_saved_plan(
 
     The variables in `shared` are not compared. One `extra_arguments` block sets them for both commands, and a value
     such as a token can differ each time.
+
+    The variables in `by_command` and the generated files are computed from Terragrunt's command. Their differences are
+    listed in the result's `by_command`, and stop the apply too. The variables in `ephemeral` keep the apply's values.
     """
     apply_inputs = _inputs(call)
     plan_inputs = _inputs(plan)
@@ -167,7 +245,7 @@ def for_saved_plan(
     *words, plan_file = call["arguments"]
     kept = [word for before, word in pairwise(["", *words]) if word.startswith("-") or _TAKES_VALUE.fullmatch(before)]
 
-    compared_names = sorted({*apply_inputs, *plan_inputs} - {*shared})
+    compared_names = sorted({*apply_inputs, *plan_inputs} - {*shared, *by_command, *ephemeral})
     unplanned = [name for name in compared_names if apply_inputs.get(name) != plan_inputs.get(name)]
     unplanned += [name for name, digest in sorted(call["files"].items()) if digest != plan["files"].get(name)]
     stray_values = [word for word in words if word not in kept]
@@ -177,14 +255,26 @@ def for_saved_plan(
         if _option_values(call, "apply", name) - _option_values(plan, "plan", name):
             unplanned.append(f"`-{name}` in TF_CLI_ARGS")
 
+    changed = (name for name in by_command if apply_inputs.get(name) != plan_inputs.get(name))
+    differences = [f"the variable `{name.removeprefix('TF_VAR_')}`" for name in changed]
+    differences += [f"the file {name}" for name in _changed_files(plan["generated"], call["generated"])]
+
     other_variables = {name: value for name, value in call["variables"].items() if name not in apply_inputs}
+    own_inputs = {name: value for name, value in apply_inputs.items() if name in ephemeral}
     # A teardown is never stopped: its deployed configuration cannot be edited, and its plan has the deployed variables.
     return {
         **call,
         "arguments": [*kept, plan_file],
-        "variables": other_variables | plan_inputs,
+        "variables": other_variables | plan_inputs | own_inputs,
         "unplanned": [] if is_teardown else unplanned,
+        "by_command": [] if is_teardown else call["by_command"] + differences,
     }
+
+
+def _changed_files(before: Mapping[str, str], after: Mapping[str, str]) -> list[str]:
+    """Compare digests by file name. A variable file may be meant for the plan alone, so it may disappear."""
+    names = {*after, *(name for name in before if ".tfvars" not in name)}
+    return sorted(name for name in names if before.get(name) != after.get(name))
 
 
 def _inputs(call: Mapping[str, Any]) -> dict[str, str]:

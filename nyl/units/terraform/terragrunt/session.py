@@ -13,7 +13,7 @@ tool usually run the same command, but the relay can replace or drop the tool's 
 
     Operation                     Terragrunt's command    The tool's command
     apply a destroy plan          destroy                 apply
-    retry `init` with mocks       plan                    none, except the `init` that Terragrunt runs before a plan
+    retry a failed `init`         plan                    none, except the `init` that Terragrunt runs before a plan
 
 nyl's other commands, such as `show` and `state pull`, run the tool directly, in the directory and with the environment
 that Terragrunt gave it last. They trigger no hooks and read no dependencies.
@@ -22,9 +22,8 @@ that Terragrunt gave it last. They trigger no hooks and read no dependencies.
 import json
 import os
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -39,7 +38,7 @@ from nyl.units.terraform.analysis.terragrunt.exclusions import lists_action
 from nyl.units.terraform.analysis.values import ANY
 from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend, read_backend
 from nyl.units.terraform.error import TerraformError
-from nyl.units.terraform.terragrunt import relay
+from nyl.units.terraform.terragrunt import by_command, relay
 from nyl.units.terraform.terragrunt.binary import find_terragrunt
 from nyl.units.terraform.terragrunt.checks import (
     SAME_WORKSPACE,
@@ -49,7 +48,12 @@ from nyl.units.terraform.terragrunt.checks import (
     shared_variables,
     spec_problems,
 )
-from nyl.units.terraform.terragrunt.errors import ERROR_STARTS, dependency_error, is_missing_output
+from nyl.units.terraform.terragrunt.errors import (
+    ERROR_STARTS,
+    dependency_error,
+    is_missing_output,
+    unresolved_dependencies,
+)
 from nyl.units.terraform.terragrunt.mocks import MockFiles
 from nyl.units.terraform.terragrunt.relay_installation import install_relay
 from nyl.units.terraform.tool_version import Binary
@@ -76,7 +80,8 @@ _Call = Mapping[str, Any]
 """The relay's record of a call of the tool, with its `directory`, `arguments` and environment (`variables`).
 
 `status` is the tool's exit code, or None if it did not finish. `unplanned` lists the settings that differ between an
-apply and its plan. If there are any, the relay does not start the tool.
+apply and its plan, and `by_command` those that differ because the configuration reads the command. If there are any,
+the relay does not start the tool.
 """
 _Recorded = tuple[ToolResult, _Call | None]
 
@@ -107,6 +112,11 @@ class TerragruntSession:
         for problem, fix in (*spec_problems(unit.spec), *config_problems(self.config, binary.program)):
             raise TerraformError(f"{problem}; {fix}", FailureCategory.START)  # only the first is reported
         self._terragrunt = find_terragrunt(context, directory)
+        traced = self.config.traced()
+        self._by_command = by_command.find_settings(traced) if self.config.command_reads else by_command.ByCommand()
+        self._spec_variables = frozenset(unit.spec.get("variables", ()))
+        self._plan_var_options: tuple[str, ...] = ()
+        """The variable options of the last plan, including nyl's own."""
         self.tool_directory = directory
         """The directory in which Terragrunt last ran the tool, which can be a copy of the module in its cache."""
         self.variables: Mapping[str, str] = {}
@@ -120,7 +130,8 @@ class TerragruntSession:
         # Use options, because a hook or provisioner that runs its own Terragrunt would inherit environment variables.
         paths = {"tf-path": self._relay, "working-dir": directory, "download-dir": directory / relay.CACHE}
         self._options = [f"--{name}={path}" for name, path in paths.items()]
-        self.mocks = MockFiles(self.config, self._root, context)  # The caller can remove `mock_outputs` before `init`.
+        self.mocks = MockFiles(self.config, traced.dependencies, self._root, context)
+        """The caller can remove `mock_outputs` before `init`."""
         for stale in (self._relay_directory, directory / relay.CACHE):
             if os.path.lexists(stale):
                 remove(stale)
@@ -151,6 +162,12 @@ class TerragruntSession:
                 f"Terragrunt skipped `{terragrunt_command}`, because of an `exclude` block, `skip` or an ignored "
                 f"error; change {self.config.path}"
             )
+        if call is not None and call["by_command"]:
+            locations = ", ".join(map(str, sorted(self.config.command_reads)))
+            raise _before_any_effect(
+                f"Terragrunt's command changes {' and '.join(call['by_command'])}, and nyl would deploy the value for "
+                f"`plan`; write the value for `apply` without reading the command ({locations})"
+            )
         if call is not None and call["unplanned"]:
             raise _before_any_effect(
                 f"`apply` would not use the same variables as the plan, because of {', '.join(call['unplanned'])}; "
@@ -163,21 +180,50 @@ class TerragruntSession:
     def _run_init(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
         result, call = self._run_recorded(run_process, self._invocation(arguments, variables, "init"))
         failed_before_tool = call is None and result.exit_code == 1
-        if failed_before_tool and self._dependency_outputs():
-            # Terragrunt read a dependency and then failed, so an output may be missing. `mock_outputs` are often
-            # allowed only for `plan`, so let Terragrunt run `plan`, which starts with `init`. The relay drops the plan.
+        if failed_before_tool and self.mocks.empty_forbidden(unresolved_dependencies(result.last_output)):
+            return self._run_init(arguments, variables, run_process)
+        if failed_before_tool and (self._dependency_outputs() or self.config.command_reads):
+            # An output may be missing only for `init`: `mock_outputs` are often allowed only for `plan`, and
+            # `skip_outputs` can depend on the command. So let Terragrunt run `plan`, which starts with `init`. The
+            # relay drops the plan.
             return self._run_recorded(run_process, self._invocation(["plan"], variables, tool_command=None))
         return result, call
 
     def _run_apply(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
+        settings = by_command.ByCommand() if self._has_destroy_plan else self._by_command
+        compared = self._compared_variables(settings)
+        by_command.remove_generated_files(self.tool_directory, settings.files)
         # Terragrunt does not override a `TF_VAR_` variable. Pass the plan's values, so that `timestamp()` is the same.
-        planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
+        evaluated_again = _input_names(compared.inputs | compared.ephemeral)
+        planned_inputs = {name: value for name, value in self._inputs.items() if name not in evaluated_again}
         # The relay stops an apply that differs from its plan, except in a teardown. These values adjust that check.
-        shared = shared_variables(self.config)  # the variables that may differ, such as a token for each command
-        options = STOPPING  # the options that the apply must not add, such as -target
-        plan_check = {"is_teardown": self._has_destroy_plan, "shared": shared, "options": options}
-        invocation = self._invocation(arguments, {**variables, **planned_inputs}, "apply", saved_plan=plan_check)
+        checks: dict[str, Any] = {}
+        checks["saved_plan"] = {
+            "is_teardown": self._has_destroy_plan,
+            "shared": shared_variables(self.config),  # the variables that may differ, such as a token for each command
+            "options": STOPPING,  # the options that the apply must not add, such as -target
+            "by_command": _input_names(compared.inputs),
+            "ephemeral": _input_names(compared.ephemeral),
+        }
+        if compared.options or settings.has_var_files:
+            # Terragrunt drops variable options if the last argument is a plan. To see them, let the relay add the plan.
+            appended = [*_variable_options(arguments), arguments[-1]]
+            checks["variable_options"] = {"appended": appended, "names": sorted(compared.options)}
+            arguments = [word for word in arguments if word not in appended]
+        invocation = self._invocation(arguments, {**variables, **planned_inputs}, "apply", **checks)
         return self._run_recorded(run_process, invocation)
+
+    def _compared_variables(self, settings: by_command.ByCommand) -> by_command.ComparedVariables:
+        if not (settings.inputs or settings.options):
+            return by_command.ComparedVariables()
+        module = by_command.read_assembled_module(self.tool_directory, self._binary.program)
+        assigned = by_command.assigned_variables(self.tool_directory, self._plan_var_options)
+        passed = [name.removeprefix("TF_VAR_") for name in self._inputs]
+        return by_command.variables_to_compare(settings, module, assigned, self._spec_variables, passed)
+
+    @property
+    def _inputs(self) -> dict[str, str]:
+        return {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
 
     def _tool_result(self, command: str, options: Sequence[str], result: ToolResult, call: _Call | None) -> ToolResult:
         """Put the tool's exit code into Terragrunt's `result`. Set `_terragrunt_failed`, and a plan's `var_options`."""
@@ -193,6 +239,7 @@ class TerragruntSession:
             added = [word for word in call["arguments"] if word not in options]
             _check_plan_mode(added)
             self.var_options = _variable_options(added)
+            self._plan_var_options = _variable_options(call["arguments"])
         return replace(result, exit_code=1 if self._terragrunt_failed else status)
 
     def check_not_excluded(self, command: str) -> None:
@@ -287,6 +334,7 @@ class TerragruntSession:
         """
         environment = {**self._context.variables, **variables}
         paths = {"tool": str(self._binary.path), "records": str(self._relay_directory), "root": str(self._root)}
+        relay_settings["generated"] = sorted(self._by_command.files)
         # Terragrunt calls the relay several times, and the `expected` words identify the call that nyl requested. For
         # `init`, they include the first option, because Terragrunt may also run a plain `init` for a dependency.
         expected = arguments[: 2 if tool_command == "init" else 1]
@@ -333,8 +381,11 @@ def _check_plan_mode(added_arguments: Sequence[str]) -> None:
 
 def _variable_options(words: Sequence[str]) -> tuple[str, ...]:
     """Return the variable options as single words, such as `-var=a=1` for `-var a=1`."""
-    joined = (f"{word}={value}" if word in ("-var", "-var-file") else word for word, value in pairwise([*words, ""]))
-    return tuple(word for word in joined if word.startswith(("-var=", "-var-file=")))
+    return tuple(word for word in relay.joined_variable_options(words) if word.startswith(("-var=", "-var-file=")))
+
+
+def _input_names(variables: Iterable[str]) -> list[str]:
+    return [f"TF_VAR_{name}" for name in sorted(variables)]
 
 
 def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path, command: str) -> Exclusion | None:

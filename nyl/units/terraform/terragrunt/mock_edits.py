@@ -1,0 +1,132 @@
+"""Rewrite `dependency` blocks, so that Terragrunt uses their `mock_outputs` only while they are disabled.
+
+nyl cannot always evaluate `enabled`, so each edit leaves the decision to Terragrunt:
+
+    The dependency is                         Edit                 The block gets
+    certainly enabled                         (none listed)        mock_outputs = {}
+    optional, and one block has its settings  `Edit.CONDITIONAL`   mock_outputs = [MOCKS, {}][ENABLED == false ? 0 : 1]
+    optional, and merged from several blocks  `Edit.FORBID`        mock_outputs_allowed_terraform_commands = ["none"]
+
+Terragrunt ignores the list of allowed commands only for a disabled dependency.
+"""
+
+import json
+import re
+from collections.abc import Collection, Iterator, Mapping
+from enum import Enum, auto
+from pathlib import Path
+from typing import Any
+
+from nyl.units.terraform.analysis.parser import BlockRanges, block_ranges
+from nyl.units.terraform.analysis.terragrunt.command_tracing import is_marked
+from nyl.units.terraform.analysis.terragrunt.config import Dependency
+
+MOCKS = "mock_outputs"
+_ALLOWED = "mock_outputs_allowed_terraform_commands"
+_NO_COMMAND = ["none"]
+"""An empty list would allow every command."""
+_NO_COMMAND_TEXT = json.dumps(_NO_COMMAND).encode()
+_ASSIGNMENT = rb"(?<![\w.-])%s\s*=(?![=>])"
+
+
+class Edit(Enum):
+    """How an optional dependency keeps its mocks."""
+
+    CONDITIONAL = auto()
+    FORBID = auto()
+
+
+def optional_labels(dependencies: Collection[Dependency]) -> set[str]:
+    """Return the dependencies that may be disabled. One that only a plan disables would put mocks into the plan."""
+    may_be_disabled = {each.name for each in dependencies if each.enabled not in (None, True)}
+    return may_be_disabled - {each.name for each in dependencies if is_marked(each.enabled)}
+
+
+def choose_edits(texts: Mapping[Path, bytes], optional: Collection[str]) -> dict[str, Edit]:
+    """Return the edit for each dependency that may be disabled, by label. `texts` are all files that Terragrunt merges.
+
+    `optional` has the labels from HCL files. A JSON file is not evaluated, so only `"enabled": false` counts there.
+    """
+    json_texts = (text for file, text in texts.items() if file.suffix == ".json")
+    json_blocks = [pair for text in json_texts for pair in _json_blocks(_json_document(text))]
+    edits = {label: Edit.FORBID for label, block in json_blocks if label in optional or block.get("enabled") is False}
+    if not optional:
+        return edits
+    try:
+        hcl_texts = (text for file, text in texts.items() if file.suffix != ".json" and b"dependency" in text)
+        blocks = [block for text in hcl_texts for block in block_ranges(text, "dependency")]
+    except SyntaxError:  # that file may override `enabled`
+        return dict.fromkeys(optional, Edit.FORBID) | edits
+    for label in optional:
+        settings = (block.values.keys() & {"enabled", MOCKS} for block in blocks if block.label == label)
+        is_in_one_block = list(filter(None, settings)) == [{"enabled", MOCKS}]
+        edits.setdefault(label, Edit.CONDITIONAL if is_in_one_block else Edit.FORBID)
+    return edits
+
+
+def without_mocks(content: bytes, edits: Mapping[str, Edit], *, is_json: bool = False) -> bytes:
+    """Apply `edits` to a file, and replace the `mock_outputs` of all other `dependency` blocks with `{}`."""
+    if is_json:
+        return _json_without_mocks(content, edits)
+    try:
+        blocks = block_ranges(content, "dependency")
+    except SyntaxError:
+        # Terragrunt may accept the file. These discard a value without knowing where it ends.
+        content = re.sub(_ASSIGNMENT % MOCKS.encode(), rb"\g<0> true ? null :", content)
+        return re.sub(_ASSIGNMENT % _ALLOWED.encode(), rb"\g<0> true ? %s :" % _NO_COMMAND_TEXT, content)
+    for block in reversed(blocks):
+        if replacement := _replacement(content, block, edits.get(block.label)):
+            span, text = replacement
+            content = content[: span.start] + text + content[span.stop :]
+    return content
+
+
+def _replacement(content: bytes, block: BlockRanges, edit: Edit | None) -> tuple[slice, bytes] | None:
+    """Return the range to replace in a block, and its new text."""
+    if edit is Edit.FORBID and _ALLOWED in block.values:  # A deep merge joins the lists, so each one must change.
+        span = block.values[_ALLOWED]
+        return span, _with_line_count(_NO_COMMAND_TEXT, content[span])
+    if MOCKS not in block.values:
+        return None
+    span = block.values[MOCKS]
+    if edit is Edit.CONDITIONAL:
+        # Unlike `?:`, an index does not need a common type for the two objects.
+        return span, b"[%s, {}][tobool(%s) == false ? 0 : 1]" % (content[span], content[block.values["enabled"]])
+    if edit is Edit.FORBID:
+        # The attribute needs a line of its own, even in a block that is written on one line.
+        return block.body, b"\n%s = %s\n%s\n" % (_ALLOWED.encode(), _NO_COMMAND_TEXT, content[block.body].strip())
+    return span, _with_line_count(b"{}", content[span])
+
+
+def _with_line_count(collection: bytes, original: bytes) -> bytes:
+    """Pad a list or an object, so that errors in the rest of the file keep their line numbers."""
+    return collection[:-1] + b"\n" * original.count(b"\n") + collection[-1:]
+
+
+def _json_without_mocks(content: bytes, edits: Mapping[str, Edit]) -> bytes:
+    document = _json_document(content)
+    blocks = [(label, block) for label, block in _json_blocks(document) if block.keys() & {MOCKS, _ALLOWED}]
+    for label, block in blocks:
+        if label in edits:
+            block[_ALLOWED] = _NO_COMMAND
+        elif MOCKS in block:
+            block[MOCKS] = {}
+    return json.dumps(document, indent=2).encode() if blocks else content
+
+
+def _json_document(content: bytes) -> Any:
+    try:
+        return json.loads(content)
+    except ValueError:  # Terragrunt cannot read it either
+        return None
+
+
+def _json_blocks(document: Any) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the label and attributes of each `dependency` block."""
+    groups = (group for body in _objects(document) for group in _objects(body.get("dependency")))
+    return ((label, block) for group in groups for label, labeled in group.items() for block in _objects(labeled))
+
+
+def _objects(value: Any) -> list[dict[str, Any]]:
+    """HCL's JSON syntax accepts a list of objects wherever it accepts one."""
+    return [each for each in (value if isinstance(value, list) else [value]) if isinstance(each, dict)]
