@@ -18,7 +18,9 @@ from nyl.units.terraform.terragrunt.by_command import (
     variables_to_compare,
 )
 from nyl.units.terraform.terragrunt.mock_edits import Edit, choose_edits, optional_labels, without_mocks
+from nyl.units.terraform.terragrunt.mocks import MockFiles
 from nyl.units.terraform.terragrunt.relay import for_saved_plan, with_plan_file, without_logins
+from tests.units.building import Bench
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 from tests.units.terraform.test_terragrunt import FILES, ONLY_PLANS, UNIT, config, dependency, discover, terraform
 
@@ -186,6 +188,24 @@ def test_forbidden_mocks_are_allowed_for_no_command(text: str) -> None:
     [block] = parse_module({"a.tf": without_mocks(text.encode(), {"net": Edit.FORBID})}, "tofu").blocks
     assert list(block.attributes["mock_outputs_allowed_terraform_commands"]) == ["list", None, ("literal", "none")]
     assert "mock_outputs" in block.attributes
+
+
+@pytest.mark.parametrize(("is_shared", "undecided"), [(False, set()), (True, {"net"})])
+def test_a_disabled_dependency_does_not_free_the_mocks_of_another_with_its_label(
+    tmp_path: Path, is_shared: bool, undecided: set[str]
+) -> None:
+    reads = 'locals { a = read_terragrunt_config("../a.hcl") }' if is_shared else ""
+    files = {UNIT: dependency("enabled = false") + reads, "live/a.hcl": dependency()}
+    bench = Bench(tmp_path)
+    for path, text in files.items():
+        (bench.checkout / path).parent.mkdir(parents=True, exist_ok=True)
+        (bench.checkout / path).write_text(text)
+    unit = TerragruntConfig(tree_of(files), "live/app", lambda _, default: default).evaluate()
+    mocks = MockFiles(unit, unit.dependencies, bench.checkout, bench.context)
+    mocks.remove()
+    assert not mocks.decide({"net": False})
+    assert mocks.undecided == undecided
+    assert ((bench.checkout / UNIT).read_text() == files[UNIT]) != is_shared
 
 
 def test_an_autoinclude_replaces_a_dependency() -> None:

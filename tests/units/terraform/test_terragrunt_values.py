@@ -181,10 +181,11 @@ def test_terragrunt_decides_whether_a_dependency_is_disabled(module: Terragrunt,
 
 
 @pytest.mark.long
-def test_a_unit_can_disable_the_dependency_of_an_exposed_include(module: Terragrunt) -> None:
+@pytest.mark.parametrize("enabled", ["false", 'length("a") == 0'])
+def test_a_unit_can_disable_the_dependency_of_an_exposed_include(module: Terragrunt, enabled: str) -> None:
     module.write(dependency() + TRIES_ID, "infra/common.hcl")
     include = 'include "common" {\npath = "../common.hcl"\nmerge_strategy = "deep"\nexpose = true\n}\n'
-    module.configure(include + 'dependency "net" {\nconfig_path = "../net"\nenabled = false\n}\n')
+    module.configure(include + f'dependency "net" {{\nconfig_path = "../net"\nenabled = {enabled}\n}}\n')
     assert by_terragrunt(module) == by_nyl(module) == "mock"
 
 

@@ -1,9 +1,10 @@
 """Rewrite `dependency` blocks, so that Terragrunt uses their `mock_outputs` only while they are disabled.
 
-nyl cannot always evaluate `enabled`, so each edit leaves the decision to Terragrunt:
+If nyl cannot evaluate `enabled`, the edit leaves the decision to Terragrunt:
 
     The dependency is                         Edit                 The block gets
     certainly enabled                         (none listed)        mock_outputs = {}
+    certainly disabled                        `Edit.KEEP`          no change
     optional, and one block has its settings  `Edit.CONDITIONAL`   mock_outputs = [MOCKS, {}][ENABLED == false ? 0 : 1]
     optional, and merged from several blocks  `Edit.FORBID`        mock_outputs_allowed_terraform_commands = ["none"]
 
@@ -32,6 +33,7 @@ _ASSIGNMENT = rb"(?<![\w.-])%s\s*=(?![=>])"
 class Edit(Enum):
     """How an optional dependency keeps its mocks."""
 
+    KEEP = auto()
     CONDITIONAL = auto()
     FORBID = auto()
 
@@ -86,7 +88,7 @@ def _replacement(content: bytes, block: BlockRanges, edit: Edit | None) -> tuple
     if edit is Edit.FORBID and _ALLOWED in block.values:  # A deep merge joins the lists, so each one must change.
         span = block.values[_ALLOWED]
         return span, _with_line_count(_NO_COMMAND_TEXT, content[span])
-    if MOCKS not in block.values:
+    if edit is Edit.KEEP or MOCKS not in block.values:
         return None
     span = block.values[MOCKS]
     if edit is Edit.CONDITIONAL:
@@ -107,9 +109,9 @@ def _json_without_mocks(content: bytes, edits: Mapping[str, Edit]) -> bytes:
     document = _json_document(content)
     blocks = [(label, block) for label, block in _json_blocks(document) if block.keys() & {MOCKS, _ALLOWED}]
     for label, block in blocks:
-        if label in edits:
+        if edits.get(label) is Edit.FORBID:
             block[_ALLOWED] = _NO_COMMAND
-        elif MOCKS in block:
+        elif label not in edits and MOCKS in block:
             block[MOCKS] = {}
     return json.dumps(document, indent=2).encode() if blocks else content
 

@@ -5,8 +5,8 @@ A disabled dependency keeps its mocks. They are its only values, and `terragrunt
 
 import os
 import shutil
-from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from nyl.units.driver import ExecutionContext
@@ -29,7 +29,12 @@ class MockFiles:
         resolved = {Path(os.path.realpath(file)) for file in _configuration_files(config, root)}
         texts = {file: file.read_bytes() for file in resolved if file.is_relative_to(root) and file.is_file()}
         self._originals = {file: text for file, text in texts.items() if MOCKS.encode() in text}
+        # Edits go by label, and a file that `read_terragrunt_config` reads can use a label for another dependency.
+        counts = Counter(each.name for each in dependencies)
+        self._unambiguous = {label for label, count in counts.items() if count == 1 and not config.unread}
+        disabled = {each.name for each in dependencies if not (each.is_enabled or each.is_overridable)}
         self._edits = choose_edits(texts, optional_labels(dependencies))
+        self._edits |= dict.fromkeys(disabled & self._unambiguous, Edit.KEEP)
         self.are_removed = False
 
     def remove(self) -> None:
@@ -39,15 +44,22 @@ class MockFiles:
         self._update_index("--assume-unchanged")
         self._write()
 
-    def empty_forbidden(self, labels: Collection[str]) -> bool:
-        """Empty the mocks of dependencies that turned out to be enabled. Return whether a file changed.
+    @property
+    def undecided(self) -> set[str]:
+        """The dependencies whose mocks are forbidden, because nyl does not know whether they are enabled."""
+        return {label for label, edit in self._edits.items() if edit is Edit.FORBID and self.are_removed}
 
-        Terragrunt rejects a dependency without outputs if its mocks are forbidden, but accepts it if they are empty.
+    def decide(self, is_enabled: Mapping[str, bool]) -> bool:
+        """Empty the mocks of the enabled dependencies, and restore those of the others. Return whether a file changed.
+
+        Terragrunt rejects a dependency without outputs if its mocks are forbidden, but accepts it if they are empty. It
+        also rejects a disabled one if an exposed include, which it evaluates separately, lacks the `enabled`.
         """
-        forbidden = {label for label in labels if self._edits.get(label) is Edit.FORBID}
-        if not (self.are_removed and forbidden):
+        edits = {label: edit for label, edit in self._edits.items() if not is_enabled.get(label)}
+        edits |= {label: Edit.KEEP for label in self._unambiguous if is_enabled.get(label) is False}
+        if edits == self._edits:
             return False
-        self._edits = {label: edit for label, edit in self._edits.items() if label not in forbidden}
+        self._edits = edits
         self._write()
         return True
 

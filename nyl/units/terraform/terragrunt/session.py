@@ -180,7 +180,8 @@ class TerragruntSession:
     def _run_init(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
         result, call = self._run_recorded(run_process, self._invocation(arguments, variables, "init"))
         failed_before_tool = call is None and result.exit_code == 1
-        if failed_before_tool and self.mocks.empty_forbidden(unresolved_dependencies(result.last_output)):
+        undecided = self.mocks.undecided & unresolved_dependencies(result.last_output)
+        if failed_before_tool and undecided and self.mocks.decide(self._are_enabled(undecided, variables)):
             return self._run_init(arguments, variables, run_process)
         if failed_before_tool and (self._dependency_outputs() or self.config.command_reads):
             # An output may be missing only for `init`: `mock_outputs` are often allowed only for `plan`, and
@@ -188,6 +189,19 @@ class TerragruntSession:
             # relay drops the plan.
             return self._run_recorded(run_process, self._invocation(["plan"], variables, tool_command=None))
         return result, call
+
+    def _are_enabled(self, labels: Iterable[str], variables: Mapping[str, str]) -> dict[str, bool]:
+        """Ask Terragrunt which of the dependencies are enabled. The result is empty if it cannot tell."""
+        argv = [str(self._terragrunt), "render", "--json", *self._options]
+        environment = self._invocation(["render"], variables, tool_command=None).variables
+        result = self._context.run(argv, variables=environment, cwd=self._unit_directory, capture_stdout=True)
+        if result.exit_code != 0:
+            return {}
+        try:
+            blocks = json.loads(result.stdout).get("dependency") or {}
+        except ValueError:
+            return {}
+        return {label: blocks.get(label, {}).get("enabled") is not False for label in labels}
 
     def _run_apply(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
         settings = by_command.ByCommand() if self._has_destroy_plan else self._by_command
