@@ -19,8 +19,9 @@ from scripts.benchmarks.age import age
 from scripts.benchmarks.aws_provider import aws_provider
 from scripts.benchmarks.charts import chart_counts, real_charts
 from scripts.benchmarks.commands import command_reads, commands, unchanged_commands
-from scripts.benchmarks.growth import growth
+from scripts.benchmarks.growth import growth, input_growth
 from scripts.benchmarks.images import image_plans, images
+from scripts.benchmarks.incidents import incidents
 from scripts.benchmarks.installs import install_nyl
 from scripts.benchmarks.memory import memory
 from scripts.benchmarks.network import network
@@ -30,7 +31,7 @@ from scripts.benchmarks.rows import Bench, Row
 from scripts.benchmarks.stalled_teams import stalled_teams
 from scripts.benchmarks.start import start
 from scripts.benchmarks.tables import as_markdown, as_text
-from scripts.benchmarks.terragrunt import terragrunt
+from scripts.benchmarks.terragrunt import stacks_against_release, terragrunt
 from scripts.benchmarks.terragrunt_units import terragrunt_units
 from scripts.benchmarks.workflow_counts import workflow_counts
 
@@ -59,7 +60,10 @@ BENCHMARKS: _Groups = {
     "command-reads": command_reads,
     "unchanged": unchanged_commands,
     "unchanged-roots": pull_request_against_release,
+    "released-stacks": stacks_against_release,
     "growth": growth,
+    "input-growth": input_growth,
+    "incidents": incidents,
     "start": start,
 }
 

@@ -11,7 +11,8 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from scripts.benchmarks.measure import middle, rotated
+from scripts.benchmarks.installs import install_release
+from scripts.benchmarks.measure import Sample, middle, rotated
 from scripts.benchmarks.rows import Bench, Row
 from scripts.benchmarks.stack_projects import Cost, NylProject, SavedPlanProject, Step, TerragruntProject
 from scripts.benchmarks.stack_servers import StackServers, stack_servers
@@ -20,6 +21,7 @@ from tests.support.environment import TOOL_PATH
 
 _STACKS = 8
 _FOREIGN_STACKS = 4
+_RELEASE_GOAL = 1.03
 _NYL = "nyl"
 _PROJECTS = {_NYL: NylProject, TERRAGRUNT: TerragruntProject, TERRAGRUNT_SAVED: SavedPlanProject}
 _GOALS: Mapping[Step, Mapping[str, float]] = {
@@ -50,6 +52,23 @@ def terragrunt(bench: Bench) -> Iterator[Row]:
         project = NylProject(bench.folder / "foreign-locks", bench.nyl, servers, _FOREIGN_STACKS, foreign=True)
         job = f"plan of {_FOREIGN_STACKS} stacks locked on another platform, downloads of {providers} providers"
         yield bench.count(job, project.measure(Step.NEW_PLAN).downloads, providers).off_page()
+
+
+def stacks_against_release(bench: Bench) -> Iterator[Row]:
+    """The jobs of `terragrunt` against the same jobs with --release, which shows what the new guards cost."""
+    installs = {_NYL: bench.nyl, bench.release: install_release(bench.folder / "stacks-release", bench.release)}
+    samples: dict[Step, dict[str, list[Sample]]] = {step: defaultdict(list) for step in _GOALS}
+    with stack_servers(bench.folder / "release-servers", bench.nyl) as servers:
+        for number in range(bench.rounds):
+            projects = {
+                side: NylProject(bench.folder / f"released-{side}-{number}", nyl, servers, _STACKS)
+                for side, nyl in installs.items()
+            }
+            for step in _GOALS:
+                for side in rotated(list(installs), number):
+                    samples[step][side].append(projects[side].measure(step).sample)
+    for step, sides in samples.items():
+        yield bench.cpu_ratio(step, middle(sides[_NYL]), bench.release, middle(sides[bench.release]), _RELEASE_GOAL)
 
 
 def _measure(bench: Bench, servers: StackServers) -> dict[Step, dict[str, list[Cost]]]:
