@@ -39,6 +39,7 @@ from msgspec import Struct
 
 from nyl.core.canonical import canonical_json, digest
 from nyl.core.mask_commands import requested_masks
+from nyl.core.text_search import Finder
 
 MASK = "***"
 SHORTEST_MASKED = 4
@@ -55,7 +56,8 @@ _SHORTEST_NUMBER = 6
 _SHORTEST_WRAPPED = 16
 """A form of this length is also found if a tool has wrapped it across lines."""
 _BASE64_LINE_WIDTHS = (64, 76)
-_LINE_BREAK_WITH_INDENT = re.compile(r"([ \t]*\r?\n[ \t]*)")
+_LINE_BREAK_WITH_INDENT = re.compile(r"((?:(?<![ \t])[ \t]+)?\r?\n[ \t]*)")
+"""The lookbehind tries a run of spaces only from its start, and not again from each of its characters."""
 _PEM_BOUNDARY = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
 _LINE_ENDS = re.compile(r"\r\n|\r|\n")
 _URL_PASSWORD = re.compile(r"""(://[^\s/:@?#"']*:)([^\s/?#"]+)@(?!sha256:)""")
@@ -90,7 +92,7 @@ class Masker:
 
     def __init__(self, secrets: Iterable[str] = ()) -> None:
         self._lock = threading.Lock()
-        self._known = _SecretSet(frozenset(secrets))
+        self._known = _secret_set(frozenset(secrets))
         with _maskers_lock:
             _maskers.add(self)
 
@@ -103,7 +105,7 @@ class Masker:
         """Register more secrets."""
         with self._lock:
             if not self._known.secrets.issuperset(secrets):
-                self._known = _SecretSet(self._known.secrets.union(secrets))
+                self._known = _secret_set(self._known.secrets.union(secrets))
 
     def request(self, values: Sequence[str]) -> None:
         """Register the values that a tool asks to mask by printing GitHub's `::add-mask::VALUE` command."""
@@ -122,16 +124,14 @@ class Masker:
         known = self._secrets_to_mask()
         if "\n" in text:
             text = known.mask_wrapped(text)
-        return known.pattern.sub(MASK, text) if known.occur_in(text) else text
+        return _mask_spans(text, 0, deque(known.finder.spans(text)))
 
     def ranges(self, text: str) -> list[tuple[int, int]]:
         """Return the start and end of each secret in a text. A short secret counts only as a whole word."""
-        known = self._known
-        matches = known.pattern.finditer(text) if known.occur_in(text) else ()
         return [
-            match.span()
-            for match in matches
-            if len(match[0]) >= SHORTEST_RUNNER_VALUE or _whole_words([match[0]]).match(text, match.start())
+            (start, end)
+            for start, end in self._known.finder.spans(text)
+            if end - start >= SHORTEST_RUNNER_VALUE or _whole_words([text[start:end]]).match(text, start)
         ]
 
     def split(self, text: str) -> tuple[str, str]:
@@ -142,15 +142,10 @@ class Masker:
         known = self._secrets_to_mask()
         # A secret that starts at or after this position may continue in the next chunk.
         remainder_start = max(len(text) - known.longest + 1, 0) if known.longest else len(text)
-        shown: list[str] = []
-        done = 0
-        for match in known.pattern.finditer(text) if known.occur_in(text) else ():
-            if match.start() >= remainder_start:
-                break
-            shown += (text[done : match.start()], MASK)
-            done = match.end()
-        end = max(done, remainder_start)
-        return "".join((*shown, text[done:end])), text[end:]
+        spans = deque(span for span in known.finder.spans(text) if span[0] < remainder_start)
+        last_secret_end = spans[-1][1] if spans else 0
+        end = max(last_secret_end, remainder_start)
+        return _mask_spans(text[:end], 0, spans), text[end:]
 
     def reveals(self, value: Any, public: str = "") -> bool:
         """Check whether a key, string or number in a JSON value equals a secret, or contains a distinctive form of it.
@@ -160,11 +155,11 @@ class Masker:
         """
         known = self._known
         if public:
-            known = _SecretSet(frozenset(secret for secret in known.secrets if secret.strip() not in public))
+            known = _secret_set(frozenset(secret for secret in known.secrets if secret.strip() not in public))
         for text in (*_strings(value), *_numbers(value), *_keys(value)):
             if len(text) >= SHORTEST_MASKED and text in known.secrets:
                 return True
-            if any(form in text for form in known.distinctive):
+            if known.distinctive.occurs_in(text):
                 return True
         return False
 
@@ -228,8 +223,9 @@ class DisplayMasker(Masker):
         # Members are searched too, because JSON may escape their characters. Earlier values are checked again, because
         # `add` may have registered their secret since.
         secrets = [text for secret in self.secrets._known.secrets for text in _with_members(secret)]
-        hidden = self.portable._known.secrets
-        self.unhashable.add(*(value for value in hidden if any(value in secret for secret in secrets)))
+        if secrets:
+            hidden = Finder(self.portable._known.secrets)
+            self.unhashable.add(*(value for secret in secrets for value in hidden.found_in(secret)))
 
     def hide_variables(self, values: Iterable[str], names: Collection[str] = ()) -> None:
         """Mask secret variables or previous values in text only, unless they are part of one of the `names`."""
@@ -250,7 +246,7 @@ class DisplayMasker(Masker):
             return own.for_display
         cached = self._cached
         if cached.own is not own or cached.requested != requested:
-            combined = _SecretSet(own.secrets | secret_texts(requested, self._names))
+            combined = _secret_set(own.secrets | secret_texts(requested, self._names))
             cached = _CombinedSecrets(own, requested, combined)
             self._cached = cached
         return cached.combined.for_display
@@ -396,8 +392,8 @@ class RunnerValues:
         values.difference_update(names)
         values |= secret_texts(secrets, names)
         # A value such as `east` is masked only as a whole word, and so leaves `at least` intact.
-        words = sorted(text for text in values if text.isalpha() or len(text) < SHORTEST_RUNNER_VALUE)
-        self._words = _whole_words(words) if words else None
+        words = {text for text in values if text.isalpha() or len(text) < SHORTEST_RUNNER_VALUE}
+        self._words = Finder(words)
         masked_anywhere = values.difference(words)
         self._in_text = _TextMasker(masked_anywhere)
         self._in_data = Masker(masked_anywhere)
@@ -412,7 +408,8 @@ class RunnerValues:
         return self._mask_words(self._in_data.mask_registered(text))
 
     def _mask_words(self, text: str) -> str:
-        return self._words.sub(MASK, text) if self._words else text
+        words = sorted(self._words.found_in(text))
+        return _whole_words(words).sub(MASK, text) if words else text
 
 
 def mask_address(address: str, masker: Masker, runner_values: RunnerValues | None) -> str:
@@ -458,17 +455,16 @@ def combined_masker() -> Masker:
 
 
 class _SecretSet:
-    """An immutable set of secrets, with their `forms` from longest to shortest and the patterns that find them."""
+    """An immutable set of secrets. Their forms, and the searches for them, are computed on first use."""
 
     def __init__(self, secrets: frozenset[str], *, is_displayed: bool = False) -> None:
         self.secrets = secrets
-        self._forms_without_members = frozenset[str]().union(*map(_secret_forms, secrets))
-        forms: Collection[str] = self._forms_without_members.union(*map(_member_forms, secrets))
-        if is_displayed:
-            forms = hidden_in_display(forms, secrets)
-        # Check the length of every form, because the last line of wrapped base64 can be a single letter.
-        self.forms = sorted((form for form in forms if len(form) >= SHORTEST_MASKED), key=len, reverse=True)
-        self.longest = len(self.forms[0]) if self.forms else 0
+        self._is_displayed = is_displayed
+
+    @cached_property
+    def longest(self) -> int:
+        """The length of the longest form."""
+        return max(map(len, self._forms), default=0)
 
     @cached_property
     def for_display(self) -> "_SecretSet":
@@ -476,34 +472,40 @@ class _SecretSet:
         return _SecretSet(self.secrets, is_displayed=True)
 
     @cached_property
-    def pattern(self) -> re.Pattern[str]:
-        """Matches the longest form first. Compilation is slow, so it is deferred until a secret occurs."""
-        return re.compile("|".join(map(re.escape, self.forms)))
+    def finder(self) -> Finder:
+        """Finds all forms."""
+        return Finder(self._forms)
 
     @cached_property
-    def distinctive(self) -> tuple[str, ...]:
-        """The forms that are too long to occur by chance. Those of members are excluded."""
-        return tuple(form for form in self._forms_without_members if len(form) >= _SHORTEST_DISTINCTIVE)
+    def distinctive(self) -> Finder:
+        """Finds the forms that are too long to occur by chance. Those of members are excluded."""
+        return Finder(form for form in self._forms_without_members if len(form) >= _SHORTEST_DISTINCTIVE)
 
     @cached_property
-    def _wrappable_pattern(self) -> re.Pattern[str]:
-        return re.compile("|".join(re.escape(form) for form in self.forms if len(form) >= _SHORTEST_WRAPPED))
+    def _compact_finder(self) -> Finder:
+        return Finder(_without_whitespace(form) for form in self._forms if len(form) >= _SHORTEST_WRAPPED)
 
     @cached_property
-    def _compact_forms(self) -> tuple[bytes, ...]:
-        return tuple(_without_whitespace(form) for form in self.forms if len(form) >= _SHORTEST_WRAPPED)
+    def _forms(self) -> list[str]:
+        forms: Collection[str] = self._forms_without_members.union(*map(_member_forms, self.secrets))
+        if self._is_displayed:
+            forms = hidden_in_display(forms, self.secrets)
+        # Check the length of every form, because the last line of wrapped base64 can be a single letter.
+        return [form for form in forms if len(form) >= SHORTEST_MASKED]
+
+    @cached_property
+    def _forms_without_members(self) -> frozenset[str]:
+        return frozenset[str]().union(*map(_secret_forms, self.secrets))
 
     def mask_wrapped(self, text: str) -> str:
         """Mask long secrets split by newlines and indentation, preserving the line structure."""
-        if not self._compact_forms:
-            return text
-        compact = _without_whitespace(text)
-        if not any(form in compact for form in self._compact_forms):
+        # Most texts have no such secret, and this check is much faster than splitting them into lines.
+        if self.longest < _SHORTEST_WRAPPED or not self._compact_finder.occurs_in(_without_whitespace(text)):
             return text
         # Lines and line breaks alternate. Search the joined lines, and then mask each line's share of the matches.
         parts = _LINE_BREAK_WITH_INDENT.split(text)
         joined = "".join(parts[::2])
-        spans = deque(match.span() for match in self._wrappable_pattern.finditer(joined))
+        spans = deque(self.finder.spans(joined, _SHORTEST_WRAPPED))
         offset = 0
         for index in range(0, len(parts), 2):
             line = parts[index]
@@ -511,8 +513,11 @@ class _SecretSet:
             offset += len(line)
         return "".join(parts)
 
-    def occur_in(self, text: str) -> bool:
-        return any(form in text for form in self.forms)
+
+@lru_cache(maxsize=16)
+def _secret_set(secrets: frozenset[str]) -> _SecretSet:
+    """Share the searches between maskers, because most units of a run have the same secrets."""
+    return _SecretSet(secrets)
 
 
 def _whole_words(words: Iterable[str]) -> re.Pattern[str]:
@@ -538,8 +543,8 @@ def _with_members(value: str) -> Iterator[str]:
                     yield json.loads(literal, strict=False)
 
 
-def _without_whitespace(text: str) -> bytes:
-    return text.encode("utf-8", "surrogatepass").translate(None, b" \t\r\n")
+def _without_whitespace(text: str) -> str:
+    return text.encode("utf-8", "surrogatepass").translate(None, b" \t\r\n").decode("utf-8", "surrogatepass")
 
 
 def _mask_spans(line: str, offset: int, spans: deque[tuple[int, int]]) -> str:
