@@ -10,7 +10,7 @@ A script can hide a token in later output with `echo "::add-mask::$token"`, as i
 `add-mask` *command*, and nyl *registers* its value with `Masker.request`. `Masker.mask_registered` hides the registered
 secrets. `Masker.mask` also hides the passwords in URLs.
 
-`Excerpt` and `readable` are for output that is captured instead: the first shortens it, and the second masks it.
+`readable` masks output that is captured instead.
 """
 
 import codecs
@@ -24,6 +24,8 @@ from nyl.core.structs import replace
 from nyl.core.text import without_colours, without_moves
 from nyl.core.tool_result import ToolResult
 
+MAX_PLAN_BYTES = 32 * 1024 * 1024
+"""A plan with a longer text is refused. It is never cut, because its digest would then approve unseen changes."""
 LONGEST_LINE = 64 * 1024
 """Lines with more characters are shown in chunks."""
 _MAX_SHOWN_CHARACTERS = 32 * 1024 * 1024
@@ -282,47 +284,6 @@ def readable(output: bytes, masker: Masker) -> str:
     """
     text = masker.mask(without_colours(without_moves(output.decode("utf-8", "replace"))))
     return _CONTROLS.sub("\ufffd", text) if any(control in output for control in _CONTROL_BYTES) else text
-
-
-class Excerpt:
-    """Shortens a tool's captured output. Call it with each chunk, and keep the bytes that it returns.
-
-    It keeps the first `limit` bytes. After that it is `truncated`, and keeps only the lines that start with `heading`,
-    up to another `limit` bytes. In a Terraform plan, those are lines such as `  # aws_vpc.main will be created`.
-
-    It keeps only whole lines, because part of a secret could not be masked. Until it is truncated, `rest` has the
-    unterminated last line, which the caller appends at the end.
-    """
-
-    def __init__(self, limit: int, heading: bytes) -> None:
-        self.truncated = False
-        self.rest = b""
-        self._bytes_left = limit
-        self._heading_bytes_left = limit
-        self._heading = re.compile(rb"\n(%b.*)(?=\n)" % re.escape(heading))
-        self._unscanned = b"\n"  # the incomplete line after truncation, with the newline that `_heading` requires
-
-    def __call__(self, chunk: bytes) -> bytes:
-        """Return the part of the next chunk to keep."""
-        if self.truncated:
-            return self._headings(chunk)
-        data = self.rest + chunk
-        end = data.rfind(b"\n", 0, self._bytes_left) + 1
-        if len(data) <= self._bytes_left:
-            self._bytes_left -= end
-            self.rest = data[end:]
-            return data[:end]
-        self.truncated = True
-        self.rest = b""
-        return data[:end] + self._headings(data[end:])
-
-    def _headings(self, chunk: bytes) -> bytes:
-        data = self._unscanned + chunk
-        _, newline, last = data.rpartition(b"\n")
-        self._unscanned = newline + last if len(last) <= LONGEST_LINE else b""
-        headings = b"".join(line + b"\n" for line in self._heading.findall(data))
-        self._heading_bytes_left -= len(headings)
-        return headings if self._heading_bytes_left >= 0 else b""
 
 
 def _is_unfinished_command(line: str) -> bool:

@@ -22,7 +22,7 @@ from nyl.engine.rules.plan_stops import LimitExceeded, check_change, with_new_di
 from nyl.engine.rules.volumes import removal_warnings
 from nyl.units.context import UnitContext, reset_checkout
 from nyl.units.driver import ResolvedUnit
-from nyl.units.outcomes import AwaitingApproval, Failed, Planned, PlanOutcome, Removed, Succeeded
+from nyl.units.outcomes import AwaitingApproval, Failed, FailureCategory, Planned, PlanOutcome, Removed, Succeeded
 
 if TYPE_CHECKING:
     from nyl.engine.execution.policies import PolicyCheck
@@ -47,7 +47,7 @@ def apply_with_submitted_plan(
     stopped_outcomes: list[LimitExceeded] = []
     permitted_plans: list[Planned] = []
 
-    def check(submitted: Planned, render_text: Callable[[], str] | None) -> Failed | AwaitingApproval | None:
+    def check(submitted: Planned, render_text: Callable[[], str | Failed] | None) -> Failed | AwaitingApproval | None:
         """Return None to let the driver apply the plan, or else the outcome with which it must stop."""
         planned = sanitized_plan(unit, context, lambda: submitted)  # validates it and masks secrets
         if isinstance(planned, Failed):
@@ -63,6 +63,8 @@ def apply_with_submitted_plan(
             return failure_or_stop
         # The plan's text is rendered only now, for the person who has to approve it.
         shown = _with_text(unit, context, submitted, render_text) or planned
+        if isinstance(shown, Failed):
+            return replace(shown, started=False)
         stopped_outcomes.append(_stopped_outcome(failure_or_stop, shown, context))
         return AwaitingApproval(planned.digest)
 
@@ -117,15 +119,24 @@ def apply_after_separate_plan(
 
 
 def _with_text(
-    unit: ResolvedUnit, context: UnitContext, submitted: Planned, render_text: Callable[[], str] | None
-) -> Planned | None:
-    """Return a submitted plan with its text, validated and masked, or None if the text is unavailable."""
+    unit: ResolvedUnit, context: UnitContext, submitted: Planned, render_text: Callable[[], str | Failed] | None
+) -> PlanOutcome | None:
+    """Return a submitted plan with its text, validated and masked, or the driver's refusal to show it.
+
+    Returns None if the driver has no `render_text`, or that function is faulty.
+    """
     from nyl.units.execution import sanitized_plan
 
     if not render_text:
         return None
-    planned = sanitized_plan(unit, context, lambda: replace(submitted, text=render_text()))
-    return planned if isinstance(planned, Planned) else None
+
+    def with_text() -> PlanOutcome:
+        text = render_text()
+        return text if isinstance(text, Failed) else replace(submitted, text=text)
+
+    planned = sanitized_plan(unit, context, with_text)
+    is_faulty = isinstance(planned, Failed) and planned.category is FailureCategory.DRIVER_ERROR
+    return None if is_faulty else planned
 
 
 def _failure_or_stop(

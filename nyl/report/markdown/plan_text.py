@@ -140,4 +140,4 @@ def _rest_of_heredoc(prefix: str, lines: Iterator[str], fold: Callable[[_Heredoc
             heredoc = _Heredoc(prefix.strip(), margin=len(prefix) + 4, lines=body, closing=line)
             return [*fold(heredoc), line]
         body.append(line)
-    return body  # the driver has truncated the plan
+    return body  # the plan ends without `EOT`

@@ -88,7 +88,7 @@ def _document_problems(
     """Check the documents that policies would read, in `nyl plan` and before the change is applied."""
     documents = {f"its {label}": planned.document}
 
-    def record_and_stop(submitted: Planned, _text: Callable[[], str] | None) -> AwaitingApproval:
+    def record_and_stop(submitted: Planned, _text: Callable[[], str | Failed] | None) -> AwaitingApproval:
         documents[f"the {label} passed to context.confirm"] = submitted.document
         return AwaitingApproval(submitted.digest)
 

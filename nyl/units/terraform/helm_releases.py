@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 _RELEASE = re.compile(rb'^.{0,4}resource "helm_release" .*\n(?:(?!\S| {1,2}# ).*\n?)*', re.MULTILINE)
-"""A release's block, up to the next heading or unindented line. A truncated plan has no closing brace."""
+"""A release's block, up to the next heading or unindented line. A truncated log has no closing brace."""
 _ATTRIBUTE = re.compile(rb"[ ~+-]*(\w+) +[={]")
 _HIDDEN = "(hidden by nyl, because it can contain sensitive values)"
 _NOTICE = f"    # {_HIDDEN}".encode()

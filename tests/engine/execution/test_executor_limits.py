@@ -4,11 +4,19 @@ from unittest.mock import Mock
 
 import pytest
 
-from nyl.engine.execution.plan_checks import apply_after_separate_plan
+from nyl.engine.execution.plan_checks import apply_after_separate_plan, apply_with_submitted_plan
 from nyl.engine.rules.ceilings import Ceiling
 from nyl.engine.rules.permissions import Consent, Permission
-from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange, Succeeded
-from tests.units.building import Bench
+from nyl.units.outcomes import (
+    AwaitingApproval,
+    Failed,
+    FailureCategory,
+    Planned,
+    ResourceAction,
+    ResourceChange,
+    Succeeded,
+)
+from tests.units.building import Bench, unit
 
 
 def _apply(tmp_path, action, current):
@@ -63,3 +71,20 @@ def test_a_stop_masks_a_secret_in_the_name_of_a_differing_attribute(tmp_path):
         Permission(Ceiling("old", updates, values={})), context, lambda: planned, Succeeded
     )
     assert outcome.differing_attributes == ("web.users.***",)
+
+
+def _submit(tmp_path, action, text):
+    context = Bench(tmp_path).context
+    planned = Planned("", f"sha256:{'0' * 64}", None, (ResourceChange("disk", action),))
+
+    def execute():
+        return context.confirm(lambda: planned, lambda: text) or Succeeded()
+
+    return apply_with_submitted_plan(Permission(destruction_needs_approval=True), context, unit({}), execute, None)
+
+
+def test_a_plan_is_offered_for_approval_only_if_its_driver_shows_it(tmp_path_factory):
+    too_long = Failed(FailureCategory.EXECUTION, retryable=True, message="too long", started=False)
+    assert _submit(tmp_path_factory.mktemp("a"), ResourceAction.DELETE, "text").planned.text == "text"
+    assert _submit(tmp_path_factory.mktemp("b"), ResourceAction.DELETE, too_long) == too_long
+    assert _submit(tmp_path_factory.mktemp("c"), ResourceAction.UPDATE, too_long) == Succeeded()

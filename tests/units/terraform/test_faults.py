@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from nyl.units.outcomes import Failed, FailureCategory, Succeeded, Uncertain, Verified
-from nyl.units.terraform.plans import bounded
 from tests.units.building import eventually
 from tests.units.terraform.modules import LOCAL, SIZED, Module
 
@@ -155,15 +154,6 @@ def test_the_same_change_has_one_digest_in_two_directories(tmp_path: Path) -> No
         digests.append(module.planned(size=1).digest)
     assert digests[0] == digests[1]
     assert module.planned(size=2).digest != digests[0]
-
-
-def test_a_very_long_plan_keeps_its_beginning_and_the_heading_of_each_resource() -> None:
-    text = "intro\n" + "".join(f"  # box[{n}] will be destroyed\n  - resource {{\n    }}\n" for n in range(100))
-    short = bounded(text, 500)
-    assert short.startswith("intro\n  # box[0] will be destroyed\n  - resource {\n")
-    assert all(f"  # box[{n}] will be destroyed\n" in short for n in range(100))
-    assert short.count("- resource") < 15
-    assert bounded(text, len(text)) == text
 
 
 @pytest.mark.tools
