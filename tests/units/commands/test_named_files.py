@@ -1,6 +1,7 @@
 """The files that a Command's steps name: warnings about unlisted ones, and changes that reach a later step."""
 
 from hashlib import sha1
+from unittest.mock import patch
 
 import pytest
 
@@ -163,3 +164,26 @@ def test_a_directory_from_which_files_selects_nothing_is_reported(project, comma
     expected = [f"The command {warning}"] if warning else []
     assert [each.message.partition(", which")[0] for each in found.warnings] == expected
     assert not found.required | found.possible
+
+
+def test_the_words_of_an_application_are_not_looked_up_as_paths():
+    source = " ".join(f"request{number}.id" for number in range(1000))
+    before = FILES | {"app/main.ts": f"{source} import './db'", "app/db.ts": "", "down.sh": "node app/main.ts"}
+    after = tree(before | {"app/db.ts": "new"})
+    with patch.object(after, "resolve", wraps=after.resolve) as resolve:
+        assert NamedFiles(SPEC, after, "", ["app/main.ts"]).changes_since(tree(before)).changed == ("app/db.ts",)
+    assert not any("request" in call.args[0] for call in resolve.call_args_list)
+
+
+def test_environments_share_the_search_of_a_script():
+    files = tree(FILES | {"down.sh": "drop $NYL_ENVIRONMENT"})
+    lines = NamedFiles(SPEC | {"values": "dev"}, files, "").variable_lines_of_verify_or_teardown()
+    with patch.object(files, "parse", wraps=files.parse) as parse:
+        assert NamedFiles(SPEC | {"values": "prod"}, files, "").variable_lines_of_verify_or_teardown() == lines
+    assert [call.args[0] for call in parse.call_args_list] == ["variable-lines/3"]
+
+
+@pytest.mark.parametrize("word", ["gone/ids.txt", "build/../gone/ids.txt"])
+def test_a_script_names_a_file_whose_whole_directory_was_deleted(word):
+    files = {"down.sh": f"cat {word}", "gone/ids.txt": "1"}
+    assert changes({}, files, {"gone/ids.txt": None}).missing == ("gone/ids.txt",)
