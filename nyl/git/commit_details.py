@@ -97,6 +97,24 @@ def commits_before_changes(repository: Repository, tip: str, paths: Sequence[str
     return [parent for commit in commits if (parent := repository.resolve(f"{commit}^"))]
 
 
+class TreeDifference(Struct, frozen=True):
+    """The files and submodules that differ between two commits."""
+
+    paths: frozenset[str]
+    has_symlinks: bool
+    """Whether any of them is a symbolic link in either commit."""
+
+
+def tree_difference(repository: Repository, before: str, after: str) -> TreeDifference:
+    """Compare two commits, without reading the directories that are the same in both."""
+    options = ("-r", "-z", "--raw", "--no-renames", "--ignore-submodules=none")
+    # Each file has two fields: `:100644 120000 OLD_ID NEW_ID T`, and the path.
+    fields = repository.checked("diff-tree", *options, before, after, "--").split(b"\0")[:-1]
+    modes = {mode for field in fields[::2] for mode in field.removeprefix(b":").split()[:2]}
+    paths = frozenset(path.decode(errors="surrogateescape") for path in fields[1::2])
+    return TreeDifference(paths, has_symlinks=b"120000" in modes)
+
+
 def changed_blobs(
     repository: Repository, pairs: Sequence[tuple[str, str]], suffixes: tuple[str, ...]
 ) -> dict[str, list[tuple[str, str]]]:

@@ -10,11 +10,13 @@
 import os
 import re
 from bisect import bisect_left
-from collections.abc import Callable, Collection, ItemsView, Iterable, Iterator, Mapping, ValuesView
+from collections.abc import Callable, Collection, Hashable, ItemsView, Iterable, Iterator, Mapping, ValuesView
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import PurePosixPath
+from typing import Any, TypeVar, cast
 
+_T = TypeVar("_T")
 _RECORD_END = re.compile(b"\0")
 _DIRECTORY_MODE = b"40000"
 _SUBMODULE_MODE = b"160000 "
@@ -70,7 +72,7 @@ class TreeListing(Mapping[str, TreeEntry]):
         self._tab_column = listing.find(b"\t")
         self._offsets = [0, *(match.end() for match in _RECORD_END.finditer(listing))]
         self._offsets.pop()  # No record follows the last NUL.
-        self._globs: dict[str, tuple[str, ...]] = {}
+        self._remembered: dict[Hashable, Any] = {}
 
     @classmethod
     def of(cls, entries: Mapping[str, TreeEntry]) -> "TreeListing":
@@ -172,12 +174,19 @@ class TreeListing(Mapping[str, TreeEntry]):
 
     def glob(self, pattern: str) -> tuple[str, ...]:
         """Return the paths that match a .gitignore pattern anchored at the root. Each pattern is matched once."""
-        if pattern not in self._globs:
-            from pathspec import PathSpec
+        return self.remember(("glob", pattern), lambda: self._glob(pattern))
 
-            spec = PathSpec.from_lines("gitignore", ["/" + pattern])
-            self._globs[pattern] = tuple(filter(spec.match_file, self._glob_candidates(pattern)))
-        return self._globs[pattern]
+    def remember(self, key: Hashable, compute: Callable[[], _T]) -> _T:
+        """Return `compute()`, kept in memory by `key`, because units and environments repeat the same searches."""
+        if key not in self._remembered:
+            self._remembered.setdefault(key, compute())
+        return cast(_T, self._remembered[key])
+
+    def _glob(self, pattern: str) -> tuple[str, ...]:
+        from pathspec import PathSpec
+
+        spec = PathSpec.from_lines("gitignore", ["/" + pattern])
+        return tuple(filter(spec.match_file, self._glob_candidates(pattern)))
 
     def _glob_candidates(self, pattern: str) -> Iterator[str]:
         """Yield the paths that may match, with a byte search that is far cheaper than matching every path.

@@ -112,6 +112,9 @@ class CommitContent(Struct, frozen=True):
         Raises NYL-SOURCE-INPUT if there is no match, or if the path passes through a symlink. A path in a submodule
         selects the whole submodule if `submodules` is set, and is an error otherwise.
         """
+        return self.entries.remember(("match", self.folder, glob, submodules), lambda: self._match(glob, submodules))
+
+    def _match(self, glob: str, submodules: bool) -> tuple[MatchedFile, ...]:
         paths: set[str] = set()
         for pattern in self._expand_braces(glob):
             self._check_segments(glob, pattern, submodules)
@@ -128,7 +131,12 @@ class CommitContent(Struct, frozen=True):
 
         The `!` is literal if the glob matches as written, as for an existing file named `!notes`.
         """
-        if not glob.startswith("!") or glob == "!" or any(self._matching_paths(self.rooted(glob))):
+        if not glob.startswith("!") or glob == "!":
+            return None
+        return self.entries.remember(("excluded", self.folder, glob), lambda: self._excluded_by(glob))
+
+    def _excluded_by(self, glob: str) -> frozenset[str] | None:
+        if any(self._matching_paths(self.rooted(glob))):
             return None
         patterns = self._expand_braces(glob[1:])
         # The listing has no files inside a submodule, so `!vendor/**` has to exclude the submodule `vendor` itself.
@@ -138,8 +146,21 @@ class CommitContent(Struct, frozen=True):
             excluded.update(self._matching_paths(pattern))
         return frozenset(excluded)
 
-    def selected_paths(self, globs: Iterable[str]) -> set[str]:
+    def excluded_paths(self, globs: Iterable[str]) -> frozenset[str]:
+        """Return the paths that any of the `!` globs in a list excludes."""
+        exclusions = tuple(glob for glob in globs if glob.startswith("!"))
+
+        def union() -> frozenset[str]:
+            return frozenset[str]().union(*filter(None, map(self.excluded_by, exclusions)))
+
+        return self.entries.remember(("all-excluded", self.folder, exclusions), union)
+
+    def selected_paths(self, globs: Iterable[str]) -> frozenset[str]:
         """Return the files and submodules that a list of globs selects, without checking them."""
+        listed = tuple(globs)
+        return self.entries.remember(("selected", self.folder, listed), lambda: self._selected_paths(listed))
+
+    def _selected_paths(self, globs: Iterable[str]) -> frozenset[str]:
         selected: set[str] = set()
         for glob in globs:
             excluded = self.excluded_by(glob)
@@ -147,7 +168,7 @@ class CommitContent(Struct, frozen=True):
                 selected.update(*map(self._paths_or_submodules, self._expand_braces(glob)))
             else:
                 selected -= excluded
-        return selected
+        return frozenset(selected)
 
     def match_through_symlinks(self, glob: str, tree: SourceTree, submodules: bool) -> tuple[MatchedFile, ...]:
         """Like `match`, but for drivers that allow symlinks before the glob's first wildcard.

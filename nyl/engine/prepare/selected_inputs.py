@@ -8,7 +8,7 @@ matches the globs. It then lets the driver *discover* further files, such as a l
 A discovered file is *required* if the unit certainly reads it, and *possible* if the unit may read it.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
 from msgspec import Struct, field
@@ -70,7 +70,7 @@ def select_inputs(
 
     def matches_in(source: str) -> DeclaredSource:
         content = contents[source]
-        excluded = _excluded_paths(content, globs=paths_by_glob[source])
+        excluded = content.excluded_paths(paths_by_glob[source])
         return DeclaredSource(tree_of(content), content.folder, paths_by_glob[source], excluded)
 
     def run_discovery(group: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
@@ -114,7 +114,8 @@ def _match_glob(
 ) -> tuple[MatchedFile, ...]:
     if _lists_directories(group):
         rules = _ignore_rules(tree, ignore_file)
-        return content.below(glob, rules.ignores, group.submodules, rules.prunes)
+        search = partial(content.below, glob, rules.ignores, group.submodules, rules.prunes)
+        return content.entries.remember(("below", content.folder, glob, ignore_file, group.submodules), search)
     if group.follow_symlinks:
         return content.match_through_symlinks(glob, tree, group.submodules)
     return content.match(glob, submodules=group.submodules)
@@ -184,9 +185,10 @@ def skipped_submodules(group: InputFiles, content: CommitContent) -> Iterator[tu
     """Yield each glob with the submodules that it reaches into, unless the group selects or excludes them."""
     if _lists_directories(group) or not content.entries.submodules:
         return
-    selected_or_excluded = content.selected_paths(group.globs) | _excluded_paths(content, group.globs)
+    unselected = set(content.entries.submodules) - content.selected_paths(group.globs)
+    unmentioned = unselected - content.excluded_paths(group.globs)
     for glob in group.globs:
-        if missed := [path for path in content.reached_submodules(glob) if path not in selected_or_excluded]:
+        if missed := [path for path in content.reached_submodules(glob) if path in unmentioned]:
             yield glob, missed
 
 
@@ -198,14 +200,6 @@ def untracked_warning(unit: CheckedUnit, error: NylError) -> Diagnostic:
 def _lists_directories(group: InputFiles) -> bool:
     """Return whether `globs` are literal directories that an ignore file filters, such as an image's build context."""
     return bool(group.ignore)
-
-
-def _excluded_paths(content: CommitContent, globs: Iterable[str]) -> frozenset[str]:
-    """Return the paths that the `!` globs exclude."""
-    excluded: set[str] = set()
-    for glob in globs:
-        excluded.update(content.excluded_by(glob) or ())
-    return frozenset(excluded)
 
 
 def _untracked_submodule(path: str) -> NylError:

@@ -10,6 +10,7 @@ The commits are compared directly, so this also works for the state of earlier r
 import posixpath
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 
 from msgspec import Struct
 
@@ -21,6 +22,7 @@ from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.inputs import InputReader, UnitCommits
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
+from nyl.git.commit_details import TreeDifference, tree_difference
 from nyl.state.model.documents import DesiredUnit
 from nyl.units.commands.named_files import NamedFiles, StepChanges
 from nyl.units.source_tree import SourceTree
@@ -32,13 +34,13 @@ class StepFileComparison(Struct):
     workspace: Workspace
     reader: InputReader
     contents: Mapping[str, UnitCommits]
-    _trees: dict[str, SourceTree | None] = {}
+    _differences: dict[str, TreeDifference | None] = {}
 
     def fetch(self, recorded: Iterable[DesiredUnit]) -> None:
         """Fetch the commits that a shallow clone lacks for these units together, instead of one at a time."""
         if not self.workspace.repository.is_shallow:
             return
-        unread = (each for each in recorded if each.source_commit not in self._trees)
+        unread = (each for each in recorded if each.source_commit not in self._differences)
         commits = {each.source_commit for each in unread if self._files(each).has_step_files}
         missing = sorted(commit for commit in commits if self.workspace.objects.resolve(commit) is None)
         if not missing:
@@ -54,8 +56,14 @@ class StepFileComparison(Struct):
         # Most steps name no file, and a shallow clone would have to fetch the recorded commit.
         if not files.has_step_files:
             return StepChanges()
-        before = self._tree(recorded.source_commit)
-        return StepChanges() if before is None else files.changes_since(before)
+        difference = self._difference(recorded.source_commit, files.tree)
+        if difference is None:
+            return StepChanges()
+        # Each unit may have its own recorded commit, so list one only if a step can be affected. A changed symlink
+        # can make any path refer to another file.
+        if not (difference.has_symlinks or files.steps_name_any(difference.paths)):
+            return StepChanges()
+        return files.changes_since(self.reader.tree(self.workspace.content(recorded.source_commit)))
 
     def warning(self, recorded: DesiredUnit, document: DesiredUnit, *, is_kept: bool) -> Diagnostic | None:
         """Warn if the steps' new files are unsafe. `is_kept` is whether the recorded commit stays in use."""
@@ -87,10 +95,11 @@ class StepFileComparison(Struct):
         project = self.contents[unit].contents[MAIN].folder
         return enumerated((posixpath.relpath(f"/{path}", f"/{project}") for path in paths), 5)
 
-    def _tree(self, commit: str) -> SourceTree | None:
-        if commit not in self._trees:
-            self._trees[commit] = None
+    def _difference(self, commit: str, current: SourceTree) -> TreeDifference | None:
+        if commit not in self._differences:
+            self._differences[commit] = None
             with suppress(NylError):  # The remote is unavailable. The next run compares again.
                 if SourceRemote(self.workspace).has_commit(commit):
-                    self._trees[commit] = self.reader.tree(self.workspace.content(commit))
-        return self._trees[commit]
+                    compare = partial(tree_difference, self.workspace.repository, commit, current.commit)
+                    self._differences[commit] = current.entries.remember(("difference", commit), compare)
+        return self._differences[commit]

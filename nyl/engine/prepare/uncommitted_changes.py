@@ -97,7 +97,7 @@ def _placeholder_listing(paths: Collection[str]) -> TreeListing:
 
 
 def _input_files(
-    declared: UnitCommits, resolved: UnitInputs, head: str, match_changed: Callable[[Iterable[str]], set[str]]
+    declared: UnitCommits, resolved: UnitInputs, head: str, match_changed: Callable[[Iterable[str]], Iterable[str]]
 ) -> Iterator[str]:
     """Yield a unit's input files in commit `head`, and the changed files that its globs match, which may be new."""
     for group in declared.inputs.files:

@@ -230,3 +230,22 @@ def test_an_ignored_directory_is_not_listed(text: str) -> None:
 @pytest.mark.parametrize("exception", ["a/f", "*/f", "**/f", "a**f", "a[^x]f", "\\a/f", "?/f"])
 def test_an_exception_is_found_in_an_ignored_directory(exception: str) -> None:
     assert "a/f" in NESTED.entries.walk("", ignore_rules(f"*\n!{exception}".encode()).prunes)
+
+
+def test_units_share_the_search_for_a_glob() -> None:
+    where = content()
+
+    def search() -> tuple[object, ...]:
+        return where.match("app/**"), where.excluded_paths(["**", "!lib"]), where.selected_paths(["app", "!app/deep"])
+
+    first = search()
+    with patch.object(where.entries, "starting_with") as listed:
+        assert search() == first
+    listed.assert_not_called()
+
+
+def test_projects_in_one_commit_do_not_share_a_relative_glob() -> None:
+    root = content("a.txt", "app/a.txt")
+    nested = CommitContent(root.repository, S, "app", root.entries)
+    assert [matched("a.txt", where) for where in (root, nested)] == [["a.txt"], ["app/a.txt"]]
+    assert [where.excluded_paths(["!a.txt"]) for where in (root, nested)] == [{"a.txt"}, {"app/a.txt"}]
