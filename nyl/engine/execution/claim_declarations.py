@@ -7,7 +7,7 @@ Suppose that a run of `dev` deploys the source commit `a1`, while the newer `b2`
 not destroy a Terraform state that another unit declares in either commit, so `at_source_or_head` reads both.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 
 from nyl.core.diagnostics import NylError, Problems
@@ -67,11 +67,14 @@ class DeclaredClaims:
         declared: dict[str, str | None] = {}
         for other in self.at_source_or_head(commit, Work.EXECUTION).candidates(recorded):  # those that may have one
             declared |= dict.fromkeys(other.claims or (), ABSENT)
+        missing = _undeclared(recorded, declared)
+        if not missing:
+            return []
         # The declarations leave out previews, so add this environment's scripts in case it is one.
         for unit in self.rendered_units(commit).values():
             if unit.kind == SCRIPT_KIND:
                 declared |= rules.named_claims(unit.spec)
-        return [resource for resource in recorded if not rules.shared_resource({resource: ABSENT}, declared)]
+        return _undeclared(missing, declared)
 
     def _read_or_empty(self, commit: str) -> Declarations:
         workspace = self._workspace
@@ -85,3 +88,7 @@ class DeclaredClaims:
             except NylError:
                 return {}  # `nyl teardown` must work from state alone, even if the source is invalid or unavailable.
         return workspace.declared_claims[commit]
+
+
+def _undeclared(resources: Iterable[str], declared: Mapping[str, str | None]) -> list[str]:
+    return [resource for resource in resources if not rules.shared_resource({resource: ABSENT}, declared)]

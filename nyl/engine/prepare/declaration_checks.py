@@ -108,6 +108,7 @@ class CommitFiles:
         self.project = workspace.partial_project_at(commit)
         self.listing = workspace.listing(commit)
         self._workspace = workspace
+        self._namesakes: dict[str, frozenset[str]] = {}
 
     @cached_property
     def filters(self) -> Mapping[str, str]:
@@ -181,11 +182,13 @@ class CommitFiles:
                 return self.unreadable(environment.location.file, before)
         return None
 
-    def namesakes(self, file: str) -> set[str]:
+    def namesakes(self, file: str) -> frozenset[str]:
         """Return the encoded files with the same name as `file`, such as `secret/db.yaml` for `units/db.yaml`."""
         name = posixpath.basename(file)
-        same_name = (other for other in self.project.files if posixpath.basename(other) == name)
-        return {other for other in same_name if self._unreadable_if_encoded(other)}
+        if name not in self._namesakes:  # Every unit's file may be called `unit.yaml`.
+            same_name = (other for other in self.project.files if posixpath.basename(other) == name)
+            self._namesakes[name] = frozenset(filter(self._unreadable_if_encoded, same_name))
+        return self._namesakes[name]
 
     def may_hide_declarations(self, file: str) -> bool:
         """Return whether a filtered file may contain resources that its stored content does not show."""

@@ -1,11 +1,12 @@
 """A unit with an unreadable declaration is never treated as removed."""
 
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from nyl.core.codes import Code
-from nyl.engine.prepare.declaration_checks import filter_warnings, unreadable_warnings
+from nyl.engine.prepare.declaration_checks import CommitFiles, filter_warnings, unreadable_warnings
 from tests.engine.projects import initialised, planned, reconciled, refusal, verdicts, workspace
 from tests.support.worlds.copies import copied
 from tests.support.worlds.world import World
@@ -189,3 +190,11 @@ def test_a_filtered_group_deselects_no_unit(world: World) -> None:
 def test_a_filtered_environment_is_not_reported_as_unknown(recorded: World) -> None:
     locked(scramble(recorded, "dev.yaml"))
     assert "dev.yaml: Environment dev" in refusal(lambda: reconciled(recorded), UNREADABLE)
+
+
+def test_files_of_the_same_name_are_read_once_for_all_removed_units(world: World) -> None:
+    commit = world.environment().write("a/unit.yaml", POINTER).write("b/unit.yaml", "{}").commit()
+    files = CommitFiles(workspace(world), commit)
+    with patch.object(files, "_unreadable_if_encoded", wraps=files._unreadable_if_encoded) as read:
+        found = {files.namesakes(f"{removed}/unit.yaml") for removed in "cde"}
+    assert (found, read.call_count) == ({frozenset({"a/unit.yaml"})}, 2)
