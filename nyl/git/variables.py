@@ -50,6 +50,9 @@ _OVERRIDES = (
     ("fetch.recurseSubmodules", "no"),
     ("fetch.writeCommitGraph", "false"),
     ("submodule.recurse", "false"),
+    # Wait for another process that is packing refs. Git's defaults, 100 and 1000 ms, are too short on a busy machine.
+    ("core.filesRefLockTimeout", "1000"),
+    ("core.packedRefsTimeout", "10000"),
     ("gc.auto", "0"),
     ("maintenance.auto", "false"),
     ("receive.autogc", "false"),

@@ -46,6 +46,7 @@ from nyl.git.remote.network import (
     succeeded,
     unavailable,
 )
+from nyl.git.remote.packing import pack_refs_if_many
 from nyl.git.remote.push_output import has_push_status, parse_push_status
 from nyl.git.repository import Repository
 from nyl.git.shallow import boundary, is_boundary_locked, preserving_history, remove_from_boundary
@@ -227,6 +228,7 @@ class Remote:
         boundary_lock = file_lock(lock) if self.may_be_shallow else nullcontext()
         with locked_namespace(self._repository, self._digest(patterns), patterns) as namespace, boundary_lock:
             yield namespace
+        pack_refs_if_many(self._repository)  # only now, so that other fetches need not wait for it
 
     def _digest(self, patterns: Sequence[str]) -> str:
         text = "\n".join([self._url, *sorted(patterns)])
@@ -373,7 +375,9 @@ def _receive_pack_command(repository: Repository, url: str) -> str | None:
 def _remove_stale_locks(repository: Repository, namespace: str) -> bool:
     """Remove stale ref locks and return whether there were any. The caller must hold the namespace's lock."""
     now = repository.clock.now().epoch_seconds
-    locks = (repository.common_dir / namespace).rglob("*.lock")
+    # Unlike `Path.rglob`, `os.walk` skips a directory that a concurrent `git pack-refs` has just removed.
+    files = (Path(parent, name) for parent, _, names in os.walk(repository.common_dir / namespace) for name in names)
+    locks = (file for file in files if file.name.endswith(".lock"))
     stale_locks = [lock for lock in locks if now - _modified_at(lock) > _STALE_LOCK_SECONDS]
     for lock in stale_locks:
         lock.unlink(missing_ok=True)
