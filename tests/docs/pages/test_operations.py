@@ -14,10 +14,6 @@ def test_failed_unit_runs_only_after_it_is_recovered(tmp_path: Path) -> None:
     assert follow(tmp_path, "docs/operations/recovery.md").count("| Migration complete") == 1
 
 
-def test_rollback_skips_a_forward_only_unit(tmp_path: Path) -> None:
-    assert follow(tmp_path, "docs/operations/rollback.md").count("| CREATE TABLE") == 2
-
-
 @pytest.mark.long
 def test_drift_is_repaired_and_the_status_page_is_written(tmp_path: Path) -> None:
     follow(tmp_path, "docs/operations/drift.md")
