@@ -23,6 +23,7 @@ from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.model.selectors import named_units, no_such_unit
 from nyl.engine.prepare.environment_lookup import environment_named, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.promotion.held_changes import check_resumable
 from nyl.engine.rules.exec_repairs import repair_approval_warning, repair_of
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, lift_hold
 from nyl.engine.rules.remaining_stops import stops_after_resume
@@ -115,12 +116,13 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
 def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str], reason: str) -> Report:
     """Lift holds. Each unit continues as before its hold, or with a deletion that was waiting for the hold to end.
 
-    Raises NYL-UNIT-UNKNOWN for an unrecorded unit, and the errors of `operate_after_import`.
+    Raises NYL-UNIT-UNKNOWN for an unrecorded unit, and the errors of `check_resumable` and `operate_after_import`.
     """
     named = named_units(operation.environment, units)
     environment = environment_named(workspace, operation.environment)
 
     def decide(snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
+        check_resumable(workspace, environment, snapshot, held_together(snapshot.desired, named))
         change = _resumption(snapshot, named, reason)
         return replace(change, diagnostics=(*change.diagnostics, *stops_after_resume(environment, snapshot, actor.at)))
 

@@ -195,15 +195,18 @@ class Search(Struct, frozen=True, dict=True):
 
     def overtaken_holds(self, version: SettledVersion) -> overtaking.Overtaken:
         """Return the units whose change the source has held back in a version, and which the target could deploy."""
-        if self.histories is None or not version.held_changes:
+        if self.histories is None:
             return {}
         project = self.histories.workspace.worktree
         source = self.path.from_environment
         target = self.path.to_environment
+        target_state = self.histories.log(target).states.snapshot
+        # The version no longer declares a unit whose removal is held back.
+        held_changes = version.held_changes({*version.record.ownership, *target_state.desired})
         # The source's other targets only show whether a unit is meant for one of them, which needs no state.
         others = project.environments.keys() & {path.to_environment for path in project.paths_from(source)}
-        states = {**dict.fromkeys(others), target: self.histories.log(target).states.snapshot}
-        return overtaking.overtaken_holds(version.held_changes, source, project, states, later=[target])
+        states = {**dict.fromkeys(others), target: target_state}
+        return overtaking.overtaken_holds(held_changes, source, project, states, later=[target])
 
     def later_rejections(self, record: PromotionRecord) -> tuple[Rejection, ...]:
         """Return the rejections of a record's version since it was promoted."""

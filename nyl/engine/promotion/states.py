@@ -15,7 +15,7 @@ where a receipt changes. Both refs are read from the tip backwards, so o3 has th
 `snapshot` has nyl's state at the refs' tips. An attestation's *scope* is its unit's name, or `ENVIRONMENT_SCOPE`.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
@@ -367,13 +367,13 @@ class SettledVersion:
         documents = reader.read_many(codec.DESIRED_UNIT, files, containing=b"attestations")
         return _declared(self.record, documents)
 
-    @cached_property
-    def held_changes(self) -> tuple[str, ...]:
-        """The held units whose changes at the version's commit were not deployed."""
+    def held_changes(self, units: Iterable[str]) -> tuple[str, ...]:
+        """Return those of `units` whose change or removal at the version's commit a hold has kept back."""
         reader = self._states.reader
-        files = reader.files(self._desired, self.record.ownership)[FileRole.DESIRED]
-        documents = reader.read_many(codec.DESIRED_UNIT, files, containing=b"pending")
-        return tuple(sorted(unit for unit, each in documents.items() if each.hold and each.hold.pending))
+        files = reader.files(self._desired, units)[FileRole.DESIRED]
+        documents = reader.read_many(codec.DESIRED_UNIT, files, containing=b"hold")
+        held_back = (unit for unit, each in documents.items() if each.hold and (each.hold.pending or each.deletion))
+        return tuple(sorted(held_back))
 
     @cached_property
     def unit_attestations(self) -> Mapping[str, Attestations]:

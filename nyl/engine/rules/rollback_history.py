@@ -92,6 +92,9 @@ def _restorable_runs(history: History, ancestry: Ancestry, replaced: PastRun | N
         if run.pause is not None:
             pauses[run.pause.run] = run.pause
         rollbacks |= {record.sequence: record for record in rollback_promotions(run.promotions().values())}
+        # After a resume without a fix, the units' rollback is still part of the deployed release.
+        if replaced is not None and _rolls_back_units(run, replaced):
+            continue
         if any(is_rolled_back(run.commit, pause, ancestry) for pause in pauses.values()):
             continue
         if any(_was_undone_by(run, record, ancestry) for record in rollbacks.values()):

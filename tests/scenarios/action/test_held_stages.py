@@ -152,6 +152,23 @@ def test_a_held_change_is_promoted_only_to_a_target_that_holds_it_too(world):
     world.reconcile("-e", "prod", exits=2)
     assert live(world, "prod") == ["1", "3"]
 
+    resume = ("resume", "-e", "prod", "--unit", "mailer")
+    [step] = printed(world.report(*resume, exits=2), "nyl promote")
+    world.nyl("resume", "-e", "dev", "--unit", "mailer")
+    world.reconcile("-e", "dev")
+    world.nyl(*step)
+    world.nyl(*resume)
+    world.reconcile("-e", "prod")
+    assert live(world, "prod") == ["2", "3"]
+
+
+def test_a_held_removal_is_not_promoted(world):
+    hold(promoted(world), "dev")
+    world.remove("units/mailer.yaml").commit()
+    world.reconcile("-e", "dev", "--allow-teardown", exits=2)
+
+    assert printed(world.report("promote", "release", "--revision", "HEAD", exits=2), "nyl hold")
+
 
 @pytest.mark.long
 def test_the_refusals_other_fix_promotes_the_held_change(world):

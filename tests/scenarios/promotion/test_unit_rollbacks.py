@@ -363,6 +363,17 @@ def test_a_reapply_repeats_the_restored_version_and_keeps_the_hold(tmp_path):
 
 
 @long
+def test_after_a_resume_without_a_fix_the_whole_release_can_be_rolled_back(tmp_path):
+    world = broken(tmp_path)
+    world.roll_back(*MAILER)
+    paste(world, "nyl resume -e prod --unit mailer", "nyl reconcile -e prod")
+
+    world.roll_back()
+
+    assert world.both() == "v1 v1"
+
+
+@long
 def test_an_outdated_shallow_clone_restores_the_unit(tmp_path):
     world = broken(tmp_path)
     clone = world.clone("laptop", "--depth=1")
