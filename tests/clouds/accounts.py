@@ -13,7 +13,7 @@ from tests.support.manual import ROOT, code_block
 from tests.support.servers.cloud_storage import AzureStorage, GoogleStorage, serve_storage
 from tests.support.servers.s3 import serve_s3
 
-PAGE = "docs/integrations/github.md"
+PAGE = "docs/integrations/github-setups.md"
 
 
 def documented_env(prefix):
