@@ -53,7 +53,7 @@ def first_plan_note(report: Report) -> Block | None:
     if any(unit.verdict is not Action.NONE for unit in units):
         sentences.append("Check that the plan does not create resources that already exist.")
     elif units and all_have_source_commit:
-        sentences.append("Every plan is empty, so a deployment would change nothing either.")
+        sentences.append("No plan shows a change. The first deployment still runs every unit, including scripts.")
     # If the comment is too long, the note gets space as early as errors do. If omitted, it counts as a warning.
     return Block.brief(Rank.ERRORS, f"> [!NOTE]\n> {' '.join(sentences)} {_NEXT_STEP}", Part.WARNINGS)
 

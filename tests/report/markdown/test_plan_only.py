@@ -24,10 +24,10 @@ def first_comment(network: UnitReport) -> str:
     return comment(section(network), section(APP, environment="prod"), introduces_plans=True)
 
 
-def test_the_first_comment_says_that_empty_plans_change_nothing() -> None:
+def test_the_first_comment_says_that_every_plan_is_empty() -> None:
     text = first_comment(NETWORK)
     assert text.startswith("## Plan of 2 environments: no changes\n")
-    assert "Every plan is empty" in text
+    assert "No plan shows a change" in text
 
 
 def test_the_empty_preview_of_a_changing_producers_consumer_stays_provisional() -> None:
@@ -35,7 +35,7 @@ def test_the_empty_preview_of_a_changing_producers_consumer_stays_provisional() 
     text = first_comment(unit("network", Action.EXECUTE, changes="+ vpc", resources=created))
     assert "(provisional)" in text
     assert "its plan is not empty" in text
-    assert "Every plan is empty" not in text
+    assert "No plan shows a change" not in text
 
 
 def test_a_unit_without_a_plan_is_not_called_unchanged() -> None:
