@@ -9,7 +9,7 @@ from tests.support.manual import code_block, run_script, steps
 from tests.support.servers.http_git import serve
 from tests.support.servers.kube_api import CONTEXT
 
-PAGES = ("docs/kubernetes/releases.md", "docs/kubernetes/release-inputs.md", "docs/kubernetes/publishing.md")
+PAGES = ("docs/kubernetes/releases.md", "docs/kubernetes/publishing.md")
 REQUIRE_HEALTH = f"""
 echo '  live: {{context: {CONTEXT}}}' >> cluster.yaml
 echo '  attestations: [{{name: healthy}}]' >> environments/staging.yaml
@@ -44,7 +44,7 @@ def test_each_step_updates_staging_in_place_and_its_teardown_leaves_production(t
         if "> environments/staging.yaml" in script:
             run(REQUIRE_HEALTH)
         if "nyl publish-tree --target production" in script:
-            run(code_block(PAGES[1], "nyl render-tree"))
+            run(code_block(PAGES[0], "nyl render-tree"))
         commit = run("git -C ../shop.git branch --list deploy/staging --format='%(objectname)'")
         if not commit or commit in commits:
             continue
@@ -55,7 +55,7 @@ def test_each_step_updates_staging_in_place_and_its_teardown_leaves_production(t
         images.append(_image(argocd, "shop-staging"))
         uids.append(argocd.uids("shop-staging"))
 
-    assert images == [":1.10", "@sha256:4f0c", "@sha256:4f0d", "@sha256:4f0d"]
+    assert images == ["@sha256:4f0c", "@sha256:4f0d", "@sha256:4f0d"]
     assert uids[0].keys() == {"shop-staging", "shop-staging/deployments/web"}
     assert all(each == uids[0] for each in uids)
     run('nyl get unit kubernetes -e staging -o json | grep -q \'"result": "pass"\'')

@@ -1,6 +1,7 @@
 """Follow the Kubernetes pages. tests/argocd follows them against Argo CD, including the migration guide."""
 
 from base64 import b64encode
+from itertools import takewhile
 from pathlib import Path
 from textwrap import indent
 
@@ -22,9 +23,11 @@ def test_the_tutorial_publishes_promotes_and_tears_down(tmp_path: Path) -> None:
         tmp_path,
         "docs/kubernetes/releases.md",
         Step(_DEPLOYMENT.format("staging"), "...\nvalue: shop.staging.example.com\n"),
-        "docs/kubernetes/release-inputs.md",
+        Step("""nyl render --target staging applications/shop/web.yaml --input image='"web:local"' | grep web:local"""),
         "docs/kubernetes/publishing.md",
-        Step(_DEPLOYMENT.format("production"), "...\nreplicas: 3\n...\nimage: registry.example.com/web@sha256:4f0c\n"),
+        Step(
+            _DEPLOYMENT.format("production"), "...\nreplicas: 3\n...\nimage: registry.example.com/web@sha256:4f0c\n..."
+        ),
         Step("nyl status -e staging  # exits 2", "...\nkubernetes KubernetesPublication held\n...\n"),
         Step('test -z "$(git -C ../shop.git ls-tree deploy/staging)"'),
     )
@@ -32,9 +35,11 @@ def test_the_tutorial_publishes_promotes_and_tears_down(tmp_path: Path) -> None:
 
 def test_the_tutorials_group_accepts_a_second_release(tmp_path: Path) -> None:
     page = "docs/kubernetes/releases.md"
-    setup = [step for step in steps(page) if "nyl " not in step.script.replace("nyl init", "")]
-    second = Step("sed s/web/api/ applications/shop/web.yaml > applications/shop/api.yaml")
-    rendered = "...\n+ shop/api/deployment.apps/shop-staging/api.yaml\n...\n+ shop/web/namespace/shop-staging.yaml\n"
+    setup = takewhile(lambda step: "nyl render-tree" not in step.script, steps(page))
+    second = Step(
+        "sed 's/web/api/; s/string}/string, default: api}/' applications/shop/web.yaml > applications/shop/api.yaml"
+    )
+    rendered = "...\n+ shop/api/deployment.apps/shop-staging/api.yaml\n...\n+ shop/web/namespace/shop-staging.yaml\n..."
     follow(tmp_path, *setup, second, Step("nyl render-tree --output-dir rendered", rendered))
 
 
