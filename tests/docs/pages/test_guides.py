@@ -1,12 +1,24 @@
 """Follow the guides to scripts, outputs, variables, images, approvals, promotion and previews."""
 
 import re
+import shlex
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
+import yaml
 
-from tests.support.manual import Step, follow, steps
+from tests.support.manual import Step, code_block, follow, steps
 from tests.support.servers.image_registry import buildah_environment, image_registry
+from tests.support.tools import tofu
+
+_MODULE = """
+terraform {
+  backend "local" {}
+}
+variable "image" {}
+resource "terraform_data" "web" { input = var.image }
+"""
 
 
 def test_script_runs_again_when_its_file_changes(tmp_path: Path) -> None:
@@ -53,6 +65,32 @@ def test_only_the_tested_version_is_promoted(tmp_path: Path) -> None:
     assert re.findall(r"Built \w+ in (\w+)", output) == ["dev"] * 6
     assert output.count("dev/smoke: executed") == 7
     assert output.count("prod/deploy: executed") == 4
+
+
+@pytest.mark.long
+def test_terraform_deploys_the_promoted_image(tmp_path: Path) -> None:
+    tofu()
+    page, repository = "docs/guide/ship-a-service.md", f"{image_registry().address}/manual/shop"
+    image, module = yaml.safe_load_all(code_block(page, "apiVersion: units.gitops.nyl/v1\nkind: OciImage"))
+    builder = {"builder": {"tool": "buildah"}, "env": {"passthrough": list(buildah_environment())}}
+    image["spec"] |= {"repository": repository, **builder}
+    module["spec"]["backend"] = {"path": f"{tmp_path}/{{{{ environment.metadata.name }}}}.tfstate"}
+    replace = f"""
+echo {shlex.quote(yaml.safe_dump(image))} > units/build.yaml
+echo {shlex.quote(yaml.safe_dump(module))} > units/deploy.yaml
+mkdir infra && echo '{_MODULE}' > infra/main.tf
+printf 'FROM scratch\\nCOPY . /\\n' > app/Dockerfile
+sed -i 's#output: digest#artifact: image, pointer: /reference#' environments/*.yaml
+echo 'print("Serving")' > "$INFRA/dev.pyz"
+git add -A && git commit -qm 'Ship an image' && nyl state init --all
+nyl reconcile -e dev && nyl promote release && nyl reconcile -e prod
+"""
+    declarations = takewhile(lambda step: "git commit" not in step.script, steps(page))
+    follow(tmp_path, *declarations, Step(replace), environ=buildah_environment())
+    dev, prod = (
+        re.findall(rf"{repository}@\w+:\w+", (tmp_path / f"{name}.tfstate").read_text()) for name in ("dev", "prod")
+    )
+    assert dev == prod != []
 
 
 @pytest.mark.long
