@@ -10,7 +10,7 @@ from nyl.engine.model.results import Shipment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.promotion.states import SettledVersions
-from nyl.engine.resolution.shipment_scopes import Scopes
+from nyl.engine.resolution.shipment_scopes import ShipmentScopes
 from nyl.engine.resolution.shipments import held_units, source_shipments, value_shipments
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
@@ -22,7 +22,7 @@ def promotion_shipments(
 ) -> tuple[Shipment, ...]:
     """List the commits between what the target runs and a new record. `before` is its state without that record."""
     invocation = Invocation.unrendered(workspace)
-    scopes = Scopes(invocation, record.source_commit)
+    scopes = ShipmentScopes(invocation, record.source_commit)
     with closing(invocation.sources):
         if selects_source:
             return tuple(source_shipments(store, before, scopes, changing=None))

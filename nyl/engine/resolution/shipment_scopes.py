@@ -21,7 +21,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.project.resources import PromotionPath
 
 
-class Scope(Struct, frozen=True):
+class ShipmentScope(Struct, frozen=True):
     """The `files` that matter, out of all that are `present` in the new commit. Paths start at the repository root."""
 
     files: frozenset[str]
@@ -42,7 +42,7 @@ class _UnknownFilesError(Exception):
     """The declarations do not say which files a unit reads."""
 
 
-class Scopes:
+class ShipmentScopes:
     """Finds scopes in the declarations of one commit. `known` is an environment that is already prepared there."""
 
     def __init__(self, invocation: Invocation, commit: str, known: PreparedEnvironment | None = None) -> None:
@@ -52,7 +52,7 @@ class Scopes:
         self._known = known
         self._prepared = cache(self._prepare)
 
-    def of_units(self, environment: str, units: Collection[str]) -> Scope | None:
+    def of_units(self, environment: str, units: Collection[str]) -> ShipmentScope | None:
         """Return the scope of an environment's changing units."""
         try:
             prepared = self._prepared(environment)
@@ -62,7 +62,9 @@ class Scopes:
         except (NylError, _UnknownFilesError):
             return None
 
-    def of_environment(self, environment: str, recorded: Collection[str], skipped: Collection[str]) -> Scope | None:
+    def of_environment(
+        self, environment: str, recorded: Collection[str], skipped: Collection[str]
+    ) -> ShipmentScope | None:
         """Return the scope of all declared and `recorded` units but the `skipped` ones, for a list without a plan."""
         try:
             units = {*self._prepared(environment).units, *recorded}
@@ -70,7 +72,7 @@ class Scopes:
             return None
         return self.of_units(environment, units.difference(skipped))
 
-    def of_values(self, path: PromotionPath, held: Collection[str]) -> Scope | None:
+    def of_values(self, path: PromotionPath, held: Collection[str]) -> ShipmentScope | None:
         """Return the scope of a path's values, except for those that only the target's `held` units read."""
         try:
             target = self._prepared(path.to_environment)
@@ -90,8 +92,8 @@ class Scopes:
             raise _UnknownFilesError
         return self._invocation.prepare_at(environment, self.commit)
 
-    def _scope(self, files: set[str]) -> Scope:
-        return Scope(frozenset(files), self.workspace.listing(self.commit))
+    def _scope(self, files: set[str]) -> ShipmentScope:
+        return ShipmentScope(frozenset(files), self.workspace.listing(self.commit))
 
     def _files_behind(self, producers: Iterable[_UnitKey]) -> set[str]:
         """Return the files of these units, and of all units whose values they read, directly or not."""

@@ -1,7 +1,7 @@
 """List the steps that a repository's own workflows run, with the values of `env` and `inputs` filled in.
 
 Suppose that a job calls `./.github/actions/tools` with `version: 1.9.8`, and that this action passes
-`${{ inputs.version }}` to `opentofu/setup-opentofu`. The job then has one `Step`, for that action and with `1.9.8`.
+`${{ inputs.version }}` to `opentofu/setup-opentofu`. The job has one `WorkflowStep`, for that action with `1.9.8`.
 
 nyl's own workflows and actions are left out, and so are files that are not valid YAML. Other expressions, such as
 `${{ matrix.version }}`, remain as they are.
@@ -26,7 +26,7 @@ _Values = Mapping[str, str]
 """The known values by their expression in lower case, such as `env.version`. GitHub ignores the case."""
 
 
-class Step(Struct, frozen=True):
+class WorkflowStep(Struct, frozen=True):
     """A script, or the call of another repository's action or reusable workflow."""
 
     action: str
@@ -35,7 +35,7 @@ class Step(Struct, frozen=True):
     script: str
 
 
-def steps_by_job(files: Mapping[str, bytes]) -> Iterator[list[Step]]:
+def steps_by_job(files: Mapping[str, bytes]) -> Iterator[list[WorkflowStep]]:
     """Yield the steps of each job, including those of the local actions and workflows that it calls."""
     documents = {path: load_workflow(content) for path, content in files.items() if not path.startswith(_NYL_FILES)}
     workflows = {path: each for path, each in documents.items() if posixpath.dirname(path) == ".github/workflows"}
@@ -47,7 +47,7 @@ def steps_by_job(files: Mapping[str, bytes]) -> Iterator[list[Step]]:
             yield from (list(_job_steps(job, values, documents)) for job in _jobs(workflow))
 
 
-def _job_steps(job: Any, values: _Values, documents: Mapping[str, Any]) -> Iterator[Step]:
+def _job_steps(job: Any, values: _Values, documents: Mapping[str, Any]) -> Iterator[WorkflowStep]:
     job_values = _with_env(values, job)
     # A job that calls a reusable workflow has `uses` and `with`, like a step.
     for step in steps_of(job) or [job]:
@@ -56,7 +56,7 @@ def _job_steps(job: Any, values: _Values, documents: Mapping[str, Any]) -> Itera
         path = _local_file(step, documents)
         if path is None:
             action = _text(step, "uses").partition("@")[0].lower()
-            yield Step(action, inputs, _filled_script(_text(step, "run"), step_values))
+            yield WorkflowStep(action, inputs, _filled_script(_text(step, "run"), step_values))
             continue
         called = documents[path]
         passed = {f"inputs.{name}": value for name, value in inputs.items()}

@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from nyl.project.scaffold.tool_versions import release_order
-from nyl.project.scaffold.workflow_steps import Step, steps_by_job
+from nyl.project.scaffold.workflow_steps import WorkflowStep, steps_by_job
 
 _TOOL_BY_ACTION = {"hashicorp/setup-terraform": "Terraform", "opentofu/setup-opentofu": "OpenTofu"}
 """These install their tool even without a version."""
@@ -59,11 +59,11 @@ def workflow_tools(files: Mapping[str, bytes]) -> dict[str, list[str]]:
     return {tool: sorted(pins - {""}, key=release_order, reverse=True) for tool, pins in pins_by_tool.items()}
 
 
-def _runs_apply(steps: Sequence[Step]) -> bool:
+def _runs_apply(steps: Sequence[WorkflowStep]) -> bool:
     return any(_APPLY.search(text) for step in steps for text in (step.script, *step.inputs.values()))
 
 
-def _installed_by(step: Step) -> Iterator[tuple[str, str]]:
+def _installed_by(step: WorkflowStep) -> Iterator[tuple[str, str]]:
     """Yield each tool that a step installs, with the version as it is written."""
     if step.action in _TOOL_BY_ACTION:
         yield _TOOL_BY_ACTION[step.action], ""

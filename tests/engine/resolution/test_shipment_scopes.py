@@ -1,6 +1,6 @@
 """Which commits may affect a deployment."""
 
-from nyl.engine.resolution.shipment_scopes import Scope
+from nyl.engine.resolution.shipment_scopes import ShipmentScope
 from tests.engine.rules.tables import table
 
 
@@ -14,5 +14,5 @@ from tests.engine.rules.tables import table
     },
 )
 def test_a_commit_is_listed_if_it_may_change_a_unit(changed, is_listed):
-    scope = Scope(frozenset({"app/main.py"}), present={"app/main.py", "README.md"})
+    scope = ShipmentScope(frozenset({"app/main.py"}), present={"app/main.py", "README.md"})
     assert scope.covers(changed) is is_listed

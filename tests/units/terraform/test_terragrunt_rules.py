@@ -17,7 +17,7 @@ from nyl.units.terraform.terragrunt.by_command import (
     remove_generated_files,
     variables_to_compare,
 )
-from nyl.units.terraform.terragrunt.mock_edits import Edit, choose_edits, optional_labels, without_mocks
+from nyl.units.terraform.terragrunt.mock_edits import MockEdit, choose_edits, optional_labels, without_mocks
 from nyl.units.terraform.terragrunt.mocks import MockFiles
 from nyl.units.terraform.terragrunt.relay import for_saved_plan, with_plan_file, without_logins
 from tests.units.building import Bench
@@ -170,13 +170,13 @@ def test_only_a_dependency_that_may_be_disabled_for_apply_too_is_optional(enable
 @pytest.mark.parametrize(
     ("other", "expected"),
     [
-        ('dependency "net" { config_path = "../a" }', Edit.CONDITIONAL),
-        ('dependency "net" { enabled = true }', Edit.FORBID),
-        (dependency(), Edit.FORBID),
-        ("dependency ?", Edit.FORBID),
+        ('dependency "net" { config_path = "../a" }', MockEdit.CONDITIONAL),
+        ('dependency "net" { enabled = true }', MockEdit.FORBID),
+        (dependency(), MockEdit.FORBID),
+        ("dependency ?", MockEdit.FORBID),
     ],
 )
-def test_mocks_are_conditional_only_if_no_other_block_can_override_them(other: str, expected: Edit) -> None:
+def test_mocks_are_conditional_only_if_no_other_block_can_override_them(other: str, expected: MockEdit) -> None:
     texts = {Path("a.hcl"): dependency("enabled = false").encode(), Path("b.hcl"): other.encode()}
     assert choose_edits(texts, {"net"}) == {"net": expected}
 
@@ -185,7 +185,7 @@ def test_mocks_are_conditional_only_if_no_other_block_can_override_them(other: s
     "text", [dependency(), dependency(ONLY_PLANS), 'dependency "net" { mock_outputs = { id = "mock" } }']
 )
 def test_forbidden_mocks_are_allowed_for_no_command(text: str) -> None:
-    [block] = parse_module({"a.tf": without_mocks(text.encode(), {"net": Edit.FORBID})}, "tofu").blocks
+    [block] = parse_module({"a.tf": without_mocks(text.encode(), {"net": MockEdit.FORBID})}, "tofu").blocks
     assert list(block.attributes["mock_outputs_allowed_terraform_commands"]) == ["list", None, ("literal", "none")]
     assert "mock_outputs" in block.attributes
 

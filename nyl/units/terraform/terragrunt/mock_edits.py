@@ -4,9 +4,9 @@ If nyl cannot evaluate `enabled`, the edit leaves the decision to Terragrunt:
 
     The dependency is                         Edit                 The block gets
     certainly enabled                         (none listed)        mock_outputs = {}
-    certainly disabled                        `Edit.KEEP`          no change
-    optional, and one block has its settings  `Edit.CONDITIONAL`   mock_outputs = [MOCKS, {}][ENABLED == false ? 0 : 1]
-    optional, and merged from several blocks  `Edit.FORBID`        mock_outputs_allowed_terraform_commands = ["none"]
+    certainly disabled                        `KEEP`               no change
+    optional, and one block has its settings  `CONDITIONAL`        mock_outputs = [MOCKS, {}][ENABLED == false ? 0 : 1]
+    optional, and merged from several blocks  `FORBID`             mock_outputs_allowed_terraform_commands = ["none"]
 
 Terragrunt ignores the list of allowed commands only for a disabled dependency.
 """
@@ -30,7 +30,7 @@ _NO_COMMAND_TEXT = json.dumps(_NO_COMMAND).encode()
 _ASSIGNMENT = rb"(?<![\w.-])%s\s*=(?![=>])"
 
 
-class Edit(Enum):
+class MockEdit(Enum):
     """How an optional dependency keeps its mocks."""
 
     KEEP = auto()
@@ -44,29 +44,31 @@ def optional_labels(dependencies: Collection[Dependency]) -> set[str]:
     return may_be_disabled - {each.name for each in dependencies if is_marked(each.enabled)}
 
 
-def choose_edits(texts: Mapping[Path, bytes], optional: Collection[str]) -> dict[str, Edit]:
+def choose_edits(texts: Mapping[Path, bytes], optional: Collection[str]) -> dict[str, MockEdit]:
     """Return the edit for each dependency that may be disabled, by label. `texts` are all files that Terragrunt merges.
 
     `optional` has the labels from HCL files. A JSON file is not evaluated, so only `"enabled": false` counts there.
     """
     json_texts = (text for file, text in texts.items() if file.suffix == ".json")
     json_blocks = [pair for text in json_texts for pair in _json_blocks(_json_document(text))]
-    edits = {label: Edit.FORBID for label, block in json_blocks if label in optional or block.get("enabled") is False}
+    edits = {
+        label: MockEdit.FORBID for label, block in json_blocks if label in optional or block.get("enabled") is False
+    }
     if not optional:
         return edits
     try:
         hcl_texts = (text for file, text in texts.items() if file.suffix != ".json" and b"dependency" in text)
         blocks = [block for text in hcl_texts for block in block_ranges(text, "dependency")]
     except SyntaxError:  # that file may override `enabled`
-        return dict.fromkeys(optional, Edit.FORBID) | edits
+        return dict.fromkeys(optional, MockEdit.FORBID) | edits
     for label in optional:
         settings = (block.values.keys() & {"enabled", MOCKS} for block in blocks if block.label == label)
         is_in_one_block = list(filter(None, settings)) == [{"enabled", MOCKS}]
-        edits.setdefault(label, Edit.CONDITIONAL if is_in_one_block else Edit.FORBID)
+        edits.setdefault(label, MockEdit.CONDITIONAL if is_in_one_block else MockEdit.FORBID)
     return edits
 
 
-def without_mocks(content: bytes, edits: Mapping[str, Edit], *, is_json: bool = False) -> bytes:
+def without_mocks(content: bytes, edits: Mapping[str, MockEdit], *, is_json: bool = False) -> bytes:
     """Apply `edits` to a file, and replace the `mock_outputs` of all other `dependency` blocks with `{}`."""
     if is_json:
         return _json_without_mocks(content, edits)
@@ -83,18 +85,18 @@ def without_mocks(content: bytes, edits: Mapping[str, Edit], *, is_json: bool = 
     return content
 
 
-def _replacement(content: bytes, block: BlockRanges, edit: Edit | None) -> tuple[slice, bytes] | None:
+def _replacement(content: bytes, block: BlockRanges, edit: MockEdit | None) -> tuple[slice, bytes] | None:
     """Return the range to replace in a block, and its new text."""
-    if edit is Edit.FORBID and _ALLOWED in block.values:  # A deep merge joins the lists, so each one must change.
+    if edit is MockEdit.FORBID and _ALLOWED in block.values:  # A deep merge joins the lists, so each one must change.
         span = block.values[_ALLOWED]
         return span, _with_line_count(_NO_COMMAND_TEXT, content[span])
-    if edit is Edit.KEEP or MOCKS not in block.values:
+    if edit is MockEdit.KEEP or MOCKS not in block.values:
         return None
     span = block.values[MOCKS]
-    if edit is Edit.CONDITIONAL:
+    if edit is MockEdit.CONDITIONAL:
         # Unlike `?:`, an index does not need a common type for the two objects.
         return span, b"[%s, {}][tobool(%s) == false ? 0 : 1]" % (content[span], content[block.values["enabled"]])
-    if edit is Edit.FORBID:
+    if edit is MockEdit.FORBID:
         # The attribute needs a line of its own, even in a block that is written on one line.
         return block.body, b"\n%s = %s\n%s\n" % (_ALLOWED.encode(), _NO_COMMAND_TEXT, content[block.body].strip())
     return span, _with_line_count(b"{}", content[span])
@@ -105,11 +107,11 @@ def _with_line_count(collection: bytes, original: bytes) -> bytes:
     return collection[:-1] + b"\n" * original.count(b"\n") + collection[-1:]
 
 
-def _json_without_mocks(content: bytes, edits: Mapping[str, Edit]) -> bytes:
+def _json_without_mocks(content: bytes, edits: Mapping[str, MockEdit]) -> bytes:
     document = _json_document(content)
     blocks = [(label, block) for label, block in _json_blocks(document) if block.keys() & {MOCKS, _ALLOWED}]
     for label, block in blocks:
-        if edits.get(label) is Edit.FORBID:
+        if edits.get(label) is MockEdit.FORBID:
             block[_ALLOWED] = _NO_COMMAND
         elif label not in edits and MOCKS in block:
             block[MOCKS] = {}

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from nyl.units.driver import ExecutionContext
 from nyl.units.terraform.analysis.terragrunt.config import Dependency, TerragruntConfig
-from nyl.units.terraform.terragrunt.mock_edits import MOCKS, Edit, choose_edits, optional_labels, without_mocks
+from nyl.units.terraform.terragrunt.mock_edits import MOCKS, MockEdit, choose_edits, optional_labels, without_mocks
 
 
 class MockFiles:
@@ -34,7 +34,7 @@ class MockFiles:
         self._unambiguous = {label for label, count in counts.items() if count == 1 and not config.unread}
         disabled = {each.name for each in dependencies if not (each.is_enabled or each.is_overridable)}
         self._edits = choose_edits(texts, optional_labels(dependencies))
-        self._edits |= dict.fromkeys(disabled & self._unambiguous, Edit.KEEP)
+        self._edits |= dict.fromkeys(disabled & self._unambiguous, MockEdit.KEEP)
         self.are_removed = False
 
     def remove(self) -> None:
@@ -47,7 +47,7 @@ class MockFiles:
     @property
     def undecided(self) -> set[str]:
         """The dependencies whose mocks are forbidden, because nyl does not know whether they are enabled."""
-        return {label for label, edit in self._edits.items() if edit is Edit.FORBID and self.are_removed}
+        return {label for label, edit in self._edits.items() if edit is MockEdit.FORBID and self.are_removed}
 
     def decide(self, is_enabled: Mapping[str, bool]) -> bool:
         """Empty the mocks of the enabled dependencies, and restore those of the others. Return whether a file changed.
@@ -56,7 +56,7 @@ class MockFiles:
         also rejects a disabled one if an exposed include, which it evaluates separately, lacks the `enabled`.
         """
         edits = {label: edit for label, edit in self._edits.items() if not is_enabled.get(label)}
-        edits |= {label: Edit.KEEP for label in self._unambiguous if is_enabled.get(label) is False}
+        edits |= {label: MockEdit.KEEP for label in self._unambiguous if is_enabled.get(label) is False}
         if edits == self._edits:
             return False
         self._edits = edits
