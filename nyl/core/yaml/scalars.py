@@ -22,8 +22,8 @@ _NULL_OR_BOOLEAN: dict[str, Any] = {
     **dict.fromkeys(("true", "True", "TRUE"), True),
     **dict.fromkeys(("false", "False", "FALSE"), False),
 }
-_INTEGER = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x0*[0-9a-fA-F]{1,16}")
-"""A hexadecimal scalar of more than 64 bits, such as a hash, is a string, as it is for kubectl and Helm."""
+_INTEGER = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]{1,16}")
+"""A hexadecimal scalar of more than 16 digits, such as a hash or an address, is a string."""
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _NOT_FINITE = re.compile(r"[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
 _AMBIGUOUS = re.compile(

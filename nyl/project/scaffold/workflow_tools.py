@@ -16,7 +16,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from nyl.project.scaffold.tool_versions import release_order
 from nyl.project.scaffold.workflow_steps import WorkflowStep, steps_by_job
 
-_TOOL_BY_ACTION = {"hashicorp/setup-terraform": "Terraform", "opentofu/setup-opentofu": "OpenTofu"}
+_TOOL_BY_ACTION = {
+    "hashicorp/setup-terraform": "Terraform",
+    "opentofu/setup-opentofu": "OpenTofu",
+    "dflook/terraform-apply": "Terraform",
+    "dflook/tofu-apply": "OpenTofu",
+}
 """These install their tool even without a version."""
 _TOOL_BY_INPUT = {
     "terraform_version": "Terraform",
@@ -28,6 +33,10 @@ _TERRAGRUNT_ACTION = "gruntwork-io/terragrunt-action"
 """Its input `tf_version` means Terraform. Elsewhere, that name is used for OpenTofu too."""
 _TERRAGRUNT_DOWNLOAD = re.compile(r"gruntwork-io/terragrunt/releases/download/([^/\s]+)/")
 _APPLY = re.compile(r"\bapply\b")
+_FORMAT = re.compile(r"\bfmt\b")
+_USES_STATE = re.compile(r"\b(?:plan|apply)\b")
+_OLDEST_TERRAFORM = "0.15.3"
+"""The first release with `apply -json`, which nyl needs."""
 _SERIES = r"\d{1,2}\.\d{1,3}"
 _PIN = re.compile(
     rf"""
@@ -43,24 +52,33 @@ _PIN = re.compile(
 def workflow_tools(files: Mapping[str, bytes]) -> dict[str, list[str]]:
     """Return the pins of each tool that the workflows install, newest first. `files` are those under `.github`.
 
-    If some of a tool's jobs run `apply`, only their pins count, because they wrote the state. A job that only checks
-    the formatting may have any version.
+    If some of their jobs run `apply`, only those count, because they wrote the state. A job that only checks the
+    formatting never counts, because it may have any version of either tool.
     """
-    in_any_job: dict[str, set[str]] = {}
-    in_applying_jobs: dict[str, set[str]] = {}
-    for steps in steps_by_job(files):
-        applies = _runs_apply(steps)
-        for step in steps:
-            for tool, version in _installed_by(step):
-                in_any_job.setdefault(tool, set()).add(_pin(version))
-                if applies:
-                    in_applying_jobs.setdefault(tool, set()).add(_pin(version))
-    pins_by_tool = in_any_job | in_applying_jobs
-    return {tool: sorted(pins - {""}, key=release_order, reverse=True) for tool, pins in pins_by_tool.items()}
+    jobs = [steps for steps in steps_by_job(files) if _tools_of(steps) and not _only_formats(steps)]
+    applying_jobs = [steps for steps in jobs if _mentions(_APPLY, steps)]
+    pins_by_tool: dict[str, set[str]] = {}
+    for steps in applying_jobs or jobs:
+        for tool, version in _tools_of(steps):
+            pins_by_tool.setdefault(tool, set()).add(_pin(version))
+    return {tool: _usable_pins(tool, pins) for tool, pins in pins_by_tool.items()}
 
 
-def _runs_apply(steps: Sequence[WorkflowStep]) -> bool:
-    return any(_APPLY.search(text) for step in steps for text in (step.script, *step.inputs.values()))
+def _usable_pins(tool: str, pins: set[str]) -> list[str]:
+    oldest = release_order(_OLDEST_TERRAFORM if tool == "Terraform" else "0")
+    return sorted((pin for pin in pins if pin and release_order(pin) >= oldest), key=release_order, reverse=True)
+
+
+def _only_formats(steps: Sequence[WorkflowStep]) -> bool:
+    return _mentions(_FORMAT, steps) and not _mentions(_USES_STATE, steps)
+
+
+def _mentions(word: re.Pattern[str], steps: Sequence[WorkflowStep]) -> bool:
+    return any(word.search(text) for step in steps for text in (step.action, step.script, *step.inputs.values()))
+
+
+def _tools_of(steps: Sequence[WorkflowStep]) -> list[tuple[str, str]]:
+    return [each for step in steps for each in _installed_by(step)]
 
 
 def _installed_by(step: WorkflowStep) -> Iterator[tuple[str, str]]:

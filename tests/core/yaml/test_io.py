@@ -319,3 +319,4 @@ def test_private_characters_stay_what_they_are(key: str, text: str) -> None:
 def test_a_hexadecimal_scalar_beyond_64_bits_is_a_string():
     address = "0x52908400098527886E0F7030069857D2E4169EE7"
     assert _load(f"[{address}, 0xFFFFFFFFFFFFFFFF]") == [address, 2**64 - 1]
+    assert _load("0x" + "0" * 40) == "0x" + "0" * 40

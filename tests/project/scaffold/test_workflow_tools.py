@@ -63,6 +63,23 @@ def test_a_job_that_applies_overrides_the_others(applied: str, pins: list[str]) 
     assert workflow_tools({CI: workflow(*jobs)}) == {"OpenTofu": pins}
 
 
+def terraform(version: str) -> dict[str, Any]:
+    return {"uses": "hashicorp/setup-terraform@v3", "with": {"terraform_version": version}}
+
+
+def test_a_job_that_only_formats_identifies_no_tool() -> None:
+    assert workflow_tools({CI: workflow(job(terraform("1.5.7"), {"run": "terraform fmt -check"}))}) == {}
+
+
+def test_only_the_tool_that_applies_counts() -> None:
+    jobs = job(terraform("1.5.7"), {"run": "terraform validate"}), job({"uses": "dflook/tofu-apply@v2"})
+    assert workflow_tools({CI: workflow(*jobs)}) == {"OpenTofu": []}
+
+
+def test_a_release_that_nyl_cannot_run_is_no_pin() -> None:
+    assert workflow_tools({CI: workflow(job(terraform("0.14.11")))}) == {"Terraform": []}
+
+
 @pytest.mark.parametrize(("inputs", "pin"), [({}, "1.9.0"), ({"version": "1.7.3"}, "1.7.3")])
 def test_local_actions_and_workflows_get_their_callers_inputs(inputs: dict[str, str], pin: str) -> None:
     declared = {"inputs": {"version": {"default": "1.9.0"}}}
