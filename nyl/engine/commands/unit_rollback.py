@@ -35,6 +35,7 @@ from nyl.engine.rules.unit_rollback_choice import (
     choose_version,
     followers,
 )
+from nyl.engine.run.resolving import read_rotations
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation
 from nyl.git.config import Identity
 from nyl.git.worktree.snapshots import is_snapshot_ref
@@ -72,7 +73,7 @@ def choose_units(
         raise refusal(name, "that version was deployed from uncommitted files", "choose another with --revision")
     is_repeat = all(restored_commit(each) == version.state_commit for each in deployed.values())
     restored = list(deployed) if is_repeat else changed_units(version.documents, deployed)
-    restoration = _restoration(invocation.prepare_at(name, commit), snapshot, version, restored)
+    restoration = _restoration(invocation, invocation.prepare_at(name, commit), snapshot, version, restored)
     rollback = RollbackSpec(
         name,
         deployed=commit,
@@ -117,7 +118,11 @@ def _versions(history: DeploymentHistory, deployed: Mapping[str, DesiredUnit]) -
 
 
 def _restoration(
-    prepared: PreparedEnvironment, snapshot: StateSnapshot, version: PastVersion, restored: Sequence[str]
+    invocation: Invocation,
+    prepared: PreparedEnvironment,
+    snapshot: StateSnapshot,
+    version: PastVersion,
+    restored: Sequence[str],
 ) -> Restoration:
     """Add the units that the restored ones affect. `prepared` is the environment at its deployed commit."""
     for unit in restored:
@@ -126,6 +131,11 @@ def _restoration(
             raise refusal(prepared.name, f"the deployed commit does not declare {unit}", fix)
     needs = {name: unit.needs for name, unit in prepared.units.items()}
     readers, forward_only = followers(prepared.order, needs, snapshot.desired, restored)
+    # If a rotation is merged but not deployed, the restored units get the new password. So must its other users.
+    if rotations := read_rotations(invocation, replace(prepared, restoring=frozenset(restored)), snapshot):
+        rotated = rotations.redeployed_with([*restored, *readers]).difference(restored)
+        readers, _ = followers(prepared.order, needs, snapshot.desired, [*restored, *rotated])
+        readers += sorted(rotated)
     migrations = _readers_of_promoted_values(prepared, snapshot, {unit: version.documents[unit] for unit in restored})
     return Restoration(
         version.state_commit, tuple(restored), tuple(readers), tuple(sorted({*forward_only, *migrations}))

@@ -53,18 +53,21 @@ def _for_rollback(
     # The remaining units neither run nor supply a value, so their commits are not needed.
     selected = prepared.units.keys() & {*restoration.units, *restoration.readers}
     involved = {name for unit in selected for name in reachable(unit, producers)}
-    others = sorted((involved & documents.keys()).difference(restoration.units))
+    # Another rollback may hold a unit that shares a rotated secret.
+    restored = {*restoration.units, *(name for name in selected if _is_restored(snapshot, name))}
+    others = sorted((involved & documents.keys()) - restored)
     prepare_at = partial(invocation.prepare_at, prepared.name)
-    return with_recorded_versions(prepared, documents, prepare_at, restored=restoration.units, others=others)
+    return with_recorded_versions(prepared, documents, prepare_at, restored=restored, others=others)
 
 
 def _rotated_units(
     invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot, reapplied: Container[str]
 ) -> list[str]:
-    recorded = snapshot.desired
-    restored = [
-        name for name in prepared.units if has_restored_version(recorded.get(name), snapshot.observed.get(name))
-    ]
+    restored = [name for name in prepared.units if _is_restored(snapshot, name)]
     rotations = read_rotations(invocation, prepared, snapshot) if restored else None
     # nyl detects only the rotations of SOPS secrets. Any other needs --reapply.
     return [name for name in restored if name in reapplied or (rotations and rotations.replaces_secret(name))]
+
+
+def _is_restored(snapshot: StateSnapshot, unit: str) -> bool:
+    return has_restored_version(snapshot.desired.get(unit), snapshot.observed.get(unit))
