@@ -211,7 +211,9 @@ def _can_keep_receipt(finished: FinishedRun, name: str) -> bool:
 def _pause_warnings(finished: FinishedRun, pause_after_run: Pause | None) -> list[Diagnostic]:
     """Warn if the environment is paused after the run, or if the run ends a pause by deploying changes."""
     environment = finished.prepared.environment
-    has_succeeded = EnvironmentReport(environment.name, finished.shown).exit is Exit.OK
+    # A unit that `nyl rollback --unit` has restored is meant to stay held.
+    rows = tuple(row for row in finished.shown if not (row.hold and row.hold.is_finished_rollback))
+    has_succeeded = EnvironmentReport(environment.name, rows).exit is Exit.OK
     if pause_after_run is not None:
         # Both steps advise replacing the broken version, as in "merge a fix or a revert". `resume_step` adds how to
         # deploy that, which is left out while the rollback is unfinished, because every command must then continue it.
