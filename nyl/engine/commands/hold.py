@@ -123,8 +123,13 @@ def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str]
 
     def decide(snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
         check_resumable(workspace, environment, snapshot, held_together(snapshot.desired, named))
-        change = _resumption(snapshot, named, reason)
-        return replace(change, diagnostics=(*change.diagnostics, *stops_after_resume(environment, snapshot, actor.at)))
+        remaining = stops_after_resume(environment, snapshot, actor.at)
+        try:
+            change = _resumption(snapshot, named, reason)
+        except NylError as error:
+            error.warnings = remaining
+            raise
+        return replace(change, diagnostics=(*change.diagnostics, *remaining))
 
     return operate_after_import(workspace, operation, decide)
 

@@ -13,6 +13,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.engine.rules.freezes import freeze_warning
 from nyl.engine.rules.pause_messages import pause_warning, resume_step
+from nyl.engine.rules.rollback_holds import rollback_hold, still_held_warning
 from nyl.project.resources import Environment
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -27,7 +28,7 @@ def stops_after_resume(environment: Environment, snapshot: StateSnapshot, now: I
 def stops_after_unfreeze(environment: Environment, snapshot: StateSnapshot) -> tuple[Diagnostic, ...]:
     """Warn about a pause and each held unit."""
     held = sorted(unit for unit, document in snapshot.desired.items() if document.hold)
-    return (*_pause_warnings(environment, snapshot), *(_hold_warning(environment.name, unit) for unit in held))
+    return (*_pause_warnings(environment, snapshot), *(_hold_warning(snapshot, unit) for unit in held))
 
 
 def _pause_warnings(environment: Environment, snapshot: StateSnapshot) -> tuple[Diagnostic, ...]:
@@ -36,6 +37,9 @@ def _pause_warnings(environment: Environment, snapshot: StateSnapshot) -> tuple[
     return (pause_warning(environment.name, snapshot.pause, resume_step(environment)),)
 
 
-def _hold_warning(environment: str, unit: str) -> Diagnostic:
+def _hold_warning(snapshot: StateSnapshot, unit: str) -> Diagnostic:
+    environment = snapshot.environment
+    if rollback := rollback_hold(snapshot, unit):  # Resuming before the fix would deploy the bug again.
+        return still_held_warning(environment, unit, rollback)
     fix = Sentence("once it may change, lift the hold with ", command("resume", environment, unit=unit))
     return Diagnostic(Code.UNIT_HELD, f"{unit} is still held", fix, Severity.WARNING, environment, unit)
