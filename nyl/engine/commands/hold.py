@@ -8,7 +8,7 @@ desired state. If another command has the lease, there are three cases:
 * A dead run is imported first. If a person has broken its lease, `nyl hold` fails instead.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import timedelta
 
 from msgspec import Struct
@@ -26,10 +26,11 @@ from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.promotion.held_changes import check_resumable
 from nyl.engine.rules.exec_repairs import repair_approval_warning, repair_of
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, lift_hold
+from nyl.engine.rules.pauses import as_partial
 from nyl.engine.rules.remaining_stops import stops_after_resume
-from nyl.engine.rules.rollback_holds import held_together
+from nyl.engine.rules.rollback_holds import held_together, is_rolled_back_unit
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation
-from nyl.state.model.documents import Hold, LifecycleState
+from nyl.state.model.documents import EnvironmentRecord, Hold, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import LeaseUnavailable
 
@@ -184,11 +185,24 @@ def _resumption(snapshot: StateSnapshot, units: tuple[str, ...], reason: str) ->
         if (repair := repair_of(snapshot.observed.get(unit))) is not None
     )
     return StateChange(
-        DraftTransition(desired=documents, summary={"units": entries}),
+        DraftTransition(
+            desired=documents, environment=_record_after_resume(snapshot, documents), summary={"units": entries}
+        ),
         headline_note=f"{len(documents)} resumed",
         details={"resumed": sorted(documents)},
         diagnostics=approval_warnings,
     )
+
+
+def _record_after_resume(snapshot: StateSnapshot, resumed: Iterable[str]) -> EnvironmentRecord | None:
+    """Return the environment's new record, or None if it does not change."""
+    record = snapshot.environment_record
+    if record is None or snapshot.override is None:
+        return None
+    if not any(is_rolled_back_unit(snapshot.desired[unit]) for unit in resumed):
+        return None
+    # The commit of the pause or the hotfix may have the unit's bug, from which only the hold has protected it.
+    return replace(record, override=as_partial(snapshot.override))
 
 
 def _nothing_to_resume(snapshot: StateSnapshot, unit: str) -> NylError:

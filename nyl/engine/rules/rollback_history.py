@@ -71,6 +71,17 @@ def previous_run(history: History, ancestry: Ancestry) -> PastRun | None:
     return next(_restorable_runs(history, ancestry, latest), None)
 
 
+def resumed_at_commit(history: History, run: PastRun) -> Sequence[str]:
+    """Return the units that were rolled back at the commit of `run`, and that it would now break again."""
+    # A unit may have been rolled back only later, while a rollback of the environment had returned to that commit.
+    for later in history.runs():
+        if later.commit == run.commit and (resumed := later.resumed_units()):
+            return resumed
+        if later is run:
+            break
+    return ()
+
+
 def commit_before(history: History, ancestry: Ancestry, commit: str, run: PastRun | None) -> str | None:
     """Return the commit to which a further rollback could go from `commit`, whose execution keys are those of `run`."""
     candidates = (each.commit for each in _restorable_runs(history, ancestry, run))
