@@ -1,0 +1,125 @@
+"""Short cases of two stops that meet. `test_pairs.py` has the whole table."""
+
+import pytest
+
+from tests.scenarios.stops.pairs import FROZEN, HELD, PAUSED, printed, run
+from tests.support.worlds import passwords
+from tests.support.worlds.copies import copied
+
+ROLL_BACK_WEB = "nyl rollback -e dev --unit web --yes"
+RESUME = "nyl resume -e dev --unit web"
+END_ROLLBACK = "nyl reconcile -e dev --end-rollback"
+UNFREEZE = "nyl unfreeze -e dev"
+FREEZE = "nyl freeze -e dev --reason Audit"
+ROLL_BACK = "nyl rollback -e dev --yes"
+
+
+def three_releases(world):
+    """The second release breaks `web`, and the third breaks `api`."""
+    world.environment().unit("web").unit("api").initialise().reconcile()
+    for name in ("web", "api"):
+        world.unit(name, script=": broken").commit()
+        world.reconcile()
+    return world
+
+
+@pytest.fixture
+def released(tmp_path):
+    return copied(tmp_path, three_releases)
+
+
+@pytest.fixture
+def login(tmp_path):
+    """`web` runs version 2, and a rotation is merged but not deployed."""
+    world = passwords.project(tmp_path).initialise()
+    world.reconcile()
+    passwords.web(world, 2).commit()
+    world.reconcile()
+    passwords.rotate(world)
+    return world
+
+
+@pytest.mark.parametrize(
+    ("stop", "code", "right", "wrong"),
+    [
+        (ROLL_BACK_WEB, HELD, RESUME, [UNFREEZE, END_ROLLBACK, "nyl reconcile -e dev --ignore-freeze --reason Urgent"]),
+        (FREEZE, FROZEN, UNFREEZE, [RESUME, END_ROLLBACK]),
+        (
+            ROLL_BACK,
+            PAUSED,
+            "--end-rollback",
+            [RESUME, UNFREEZE, "nyl reconcile -e dev --ignore-freeze --reason Urgent"],
+        ),
+    ],
+    ids=["hold", "freeze", "pause"],
+)
+def test_the_wrong_command_names_the_right_one_and_ends_nothing(released, stop, code, right, wrong):
+    run(released, stop)
+    released.unit("web", script=": fixed").forget().commit()
+
+    for line in wrong:
+        advised = printed(run(released, line), code)[0]
+        assert advised.endswith(right)
+
+    assert released.ran() == []
+    assert code in run(released, "nyl status -e dev").codes
+
+
+@pytest.mark.parametrize(
+    ("line", "advised"),
+    [
+        ("unfreeze -e dev --unit web", "nyl resume -e dev --unit <unit>"),
+        ("freeze -e dev --unit web", "nyl hold -e dev --unit <unit> --reason <text>"),
+        ("resume -e dev --end-rollback", END_ROLLBACK),
+        ("unfreeze -e dev --end-rollback", END_ROLLBACK),
+    ],
+)
+def test_the_option_of_another_stop_names_its_command(world, line, advised):
+    assert f"`{advised}`" in " ".join(world.nyl(*line.split(), exits=1).stderr.split())
+
+
+def test_resuming_an_unknown_unit_names_the_freeze(released):
+    run(released, FREEZE)
+
+    assert printed(released.report("resume", "-e", "dev", "--unit", "dev", exits=1), FROZEN) == [UNFREEZE]
+
+
+def test_unfreezing_advises_the_fix_before_the_resume(released):
+    run(released, ROLL_BACK_WEB)
+
+    assert "first merge the fix" in run(released, UNFREEZE).stdout
+
+
+def test_no_printed_rollback_returns_to_a_resumed_units_bug(released):
+    run(released, ROLL_BACK_WEB)
+    assert printed(run(released, ROLL_BACK), PAUSED) == [END_ROLLBACK]
+    released.unit("web", script=": fixed").unit("api", script=": fixed").commit()
+    run(released, RESUME)
+
+    assert printed(run(released, END_ROLLBACK), "NYL-ENVIRONMENT-RESUMED") == []
+    assert "--unit web" in printed(run(released, ROLL_BACK), "NYL-ROLLBACK-REFUSED")[0]
+
+
+def test_a_units_rollback_deploys_a_merged_rotation(login):
+    assert run(login, ROLL_BACK_WEB).code == 0
+
+    assert passwords.live(login) == ("new-password", 1)
+
+
+def test_a_rotation_during_a_freeze_starts_no_pause(login):
+    run(login, FREEZE)
+
+    passwords.paste_fix(login, login.reconcile(exits=2))
+
+    assert passwords.live(login) == ("new-password", 2)
+    assert run(login, "nyl status -e dev").codes == {FROZEN}
+
+
+def test_a_freeze_stops_the_rotation_of_a_rolled_back_unit(login):
+    run(login, ROLL_BACK_WEB)
+    run(login, FREEZE)
+    passwords.reencrypt(login)
+
+    stopped = login.reconcile("--unit", "web", "--reapply", "--reason", "rotation", exits=2)
+
+    assert (stopped.diagnostics[0]["code"], login.ran()) == (FROZEN, [])
