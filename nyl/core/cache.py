@@ -16,8 +16,9 @@ if TYPE_CHECKING:
 _SCHEMA = """
 create table if not exists entries (
   namespace text not null, key text not null, value blob not null, checksum integer not null, used integer not null,
-  primary key (namespace, key)) without rowid;
+  primary key (namespace, key));
 """
+"""In a table `without rowid`, each search would read every large value that it passes, such as a whole state."""
 _BATCH_SIZE = 500
 _CODEC_ERRORS = (MsgspecError, ValueError, TypeError, OverflowError, RecursionError)
 _Value = TypeVar("_Value")
