@@ -57,12 +57,14 @@ def adds_checkout_name(plan: Mapping[str, Any], root: Path) -> bool:
 
 def _words_with_name(value: Any, root: Path) -> set[str]:
     name = root.name.lower()
+    # Matches `shop-tree`, `Tree` and `STTREEPROD`, but not `braintree` or `Street`.
+    pattern = re.compile(rf"(?<![a-z])(?<![A-Z](?=[a-z]))(?i:{re.escape(name)})")
     words = set[str]()
     for text in _strings(value):
         if name in text.lower():
             # The absolute path of a file in the checkout is not a name.
             rest = _BROWSING_URL.sub(" ", text.replace(str(root), " "))
-            words.update(word for word in _WORD.findall(rest) if name in word.lower())
+            words.update(word for word in _WORD.findall(rest) if pattern.search(word))
     return words
 
 

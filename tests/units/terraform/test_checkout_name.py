@@ -76,6 +76,8 @@ def test_only_the_name_of_the_repository_root_is_found(expression: str, is_found
         (None, "/tmp/slot/tree/infra/app.zip", False),
         (None, "https://github.com/acme/shop/tree/main/infra", False),
         (None, {"street": 1}, False),
+        (None, ["store-high-street", "High Street", "shop-braintree-webhook"], False),
+        (None, "street-tree", True),
     ],
 )
 def test_only_a_new_word_with_the_name_counts(before: Any, after: Any, stops: bool) -> None:
