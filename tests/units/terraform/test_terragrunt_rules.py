@@ -30,7 +30,7 @@ AUTOINCLUDE = "live/app/terragrunt.autoinclude.hcl"
 
 
 def settings(text: str, common: str = "") -> ByCommand:
-    return find_settings(config(text, common).traced())
+    return find_settings(config(text, common))
 
 
 @pytest.mark.parametrize(
@@ -47,6 +47,8 @@ def settings(text: str, common: str = "") -> ByCommand:
         (f'merge({{ a = {COMMAND} }}, jsondecode(run_cmd("x", {COMMAND})))', {"a", ANY}),
         (f'{{ a = {COMMAND} != "init" ? timestamp() : "" }}', set()),
         (f'{{ a = contains(get_terraform_commands_that_need_vars(), {COMMAND}) ? uuid() : "" }}', set()),
+        (f'{{ a = {COMMAND} == "destroy" ? "" : timestamp() }}', set()),
+        (f'{{ a = contains(["plan", "apply"], {COMMAND}) ? uuid() : "" }}', set()),
         (f'{{ a = contains(["validate", "plan"], {COMMAND}) }}', {"a"}),
     ],
 )
@@ -55,7 +57,7 @@ def test_only_inputs_that_are_computed_from_the_command_are_compared(inputs: str
     assert settings(f"inputs = {inputs}", common).inputs == expected
 
 
-@pytest.mark.parametrize(("command", "expected"), [("plan", {"a"}), ("init", set())])
+@pytest.mark.parametrize(("command", "expected"), [("plan", {"a"}), ("init", set()), ("destroy", set())])
 def test_outputs_that_a_command_skips_are_compared(command: str, expected: set[str]) -> None:
     text = dependency(f'skip_outputs = {COMMAND} == "{command}"') + "inputs = { a = dependency.net.outputs.id }"
     assert settings(text).inputs == expected
@@ -95,7 +97,7 @@ def test_only_modules_that_are_computed_from_the_command_are_compared(text: str,
 
 def test_a_configuration_that_does_not_read_the_command_is_evaluated_once() -> None:
     unit = config("inputs = { a = timestamp() }")
-    assert unit.traced() is unit
+    assert unit.traced("plan", "apply") is unit
 
 
 def test_variables_without_an_effect_are_not_compared() -> None:
@@ -126,13 +128,15 @@ def call(*arguments: str, generated: Any = (), **variables: str) -> dict[str, An
     return {**record, "files": {}, "by_command": []}
 
 
-@pytest.mark.parametrize("is_teardown", [False, True])
-def test_other_values_for_apply_stop_it_except_in_a_teardown(is_teardown: bool) -> None:
+@pytest.mark.parametrize(("is_teardown", "is_redeployment"), [(False, False), (True, False), (False, True)])
+def test_other_values_for_apply_stop_it_except_in_a_teardown_or_rollback(
+    is_teardown: bool, is_redeployment: bool
+) -> None:
     plan = call(generated={"a.tf": "1", "b.tf": "1", "c.tfvars": "1"}, TF_VAR_a="1", TF_VAR_e="1")
     apply = call("saved", generated={"b.tf": "1"}, TF_VAR_a="2", TF_VAR_e="2")
     names = {"shared": ["TF_VAR_a"], "options": [], "by_command": ["TF_VAR_a"], "ephemeral": ["TF_VAR_e"]}
-    checked = for_saved_plan(apply, plan, is_teardown=is_teardown, **names)
-    assert checked["by_command"] == ([] if is_teardown else ["the variable `a`", "the file a.tf"])
+    checked = for_saved_plan(apply, plan, is_teardown=is_teardown, is_redeployment=is_redeployment, **names)
+    assert checked["by_command"] == ([] if is_teardown or is_redeployment else ["the variable `a`", "the file a.tf"])
     assert (checked["unplanned"], checked["variables"]) == ([], {"TF_VAR_a": "1", "TF_VAR_e": "2"})
 
 
@@ -164,7 +168,35 @@ def test_a_generated_file_may_differ_only_in_its_logins(text: str, is_ignored: b
     ("enabled", "is_optional"), [("true", False), ("false", True), ('run_cmd("x")', True), (f"!({IS_PLAN})", False)]
 )
 def test_only_a_dependency_that_may_be_disabled_for_apply_too_is_optional(enabled: str, is_optional: bool) -> None:
-    assert bool(optional_labels(config(dependency(f"enabled = {enabled}")).traced().dependencies)) == is_optional
+    traced = config(dependency(f"enabled = {enabled}")).traced("plan", "apply")
+    assert bool(optional_labels(traced.dependencies)) == is_optional
+
+
+def removed_mocks(bench: Bench, files: dict[str, str]) -> MockFiles:
+    for path, text in files.items():
+        (bench.checkout / path).parent.mkdir(parents=True, exist_ok=True)
+        (bench.checkout / path).write_text(text)
+    unit = TerragruntConfig(tree_of(files), "live/app", lambda _, default: default).evaluate()
+    mocks = MockFiles(unit, bench.checkout, bench.context)
+    mocks.remove()
+    return mocks
+
+
+def test_a_dependency_that_a_teardown_enables_has_no_mocks(tmp_path: Path) -> None:
+    bench = Bench(tmp_path)
+    removed_mocks(bench, {UNIT: dependency(f'enabled = {COMMAND} == "destroy"')})
+    assert '"mock"' not in (bench.checkout / UNIT).read_text()
+
+
+@pytest.mark.parametrize(("command", "expected"), [("render", {"net"}), ("init", set())])
+def test_render_is_not_trusted_if_it_may_differ_from_a_plan(tmp_path: Path, command: str, expected: set[str]) -> None:
+    text = dependency(f'enabled = run_cmd("x") && {COMMAND} != "{command}"')
+    assert removed_mocks(Bench(tmp_path), {UNIT: text}).unknown_to_render == expected
+
+
+def test_terragrunt_decides_whether_an_autoinclude_disables_a_dependency(tmp_path: Path) -> None:
+    files = {UNIT: dependency(), AUTOINCLUDE: 'dependency "net" { enabled = false }'}
+    assert removed_mocks(Bench(tmp_path), files).undecided == {"net"}
 
 
 @pytest.mark.parametrize(
@@ -197,12 +229,7 @@ def test_a_disabled_dependency_does_not_free_the_mocks_of_another_with_its_label
     reads = 'locals { a = read_terragrunt_config("../a.hcl") }' if is_shared else ""
     files = {UNIT: dependency("enabled = false") + reads, "live/a.hcl": dependency()}
     bench = Bench(tmp_path)
-    for path, text in files.items():
-        (bench.checkout / path).parent.mkdir(parents=True, exist_ok=True)
-        (bench.checkout / path).write_text(text)
-    unit = TerragruntConfig(tree_of(files), "live/app", lambda _, default: default).evaluate()
-    mocks = MockFiles(unit, unit.dependencies, bench.checkout, bench.context)
-    mocks.remove()
+    mocks = removed_mocks(bench, files)
     assert not mocks.decide({"net": False})
     assert mocks.undecided == undecided
     assert ((bench.checkout / UNIT).read_text() == files[UNIT]) != is_shared

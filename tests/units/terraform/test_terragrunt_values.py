@@ -5,10 +5,12 @@ import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from nyl.units.outcomes import Removed
+from nyl.units.terraform.terragrunt import session
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, SIZED
 from tests.units.terraform.test_terragrunt import ONLY_PLANS, USES_ID, Terragrunt, dependency, terraform
@@ -187,6 +189,29 @@ def test_a_unit_can_disable_the_dependency_of_an_exposed_include(module: Terragr
     include = 'include "common" {\npath = "../common.hcl"\nmerge_strategy = "deep"\nexpose = true\n}\n'
     module.configure(include + f'dependency "net" {{\nconfig_path = "../net"\nenabled = {enabled}\n}}\n')
     assert by_terragrunt(module) == by_nyl(module) == "mock"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("is_exposed", "is_wanted", "expected"), [(True, True, "none"), (False, True, "none"), (False, False, "mock")]
+)
+def test_a_plan_decides_whether_a_dependency_is_disabled(
+    module: Terragrunt, is_exposed: bool, is_wanted: bool, expected: str
+) -> None:
+    module.write(dependency() + TRIES_ID, "infra/common.hcl")
+    include = (
+        f'include "a" {{\npath = "../common.hcl"\nmerge_strategy = "deep"\nexpose = {json.dumps(is_exposed)}\n}}\n'
+    )
+    enabled = f'length("a") == {int(is_wanted)} && !contains(["init", "render"], {COMMAND})'
+    module.configure(include + f'dependency "net" {{\nconfig_path = "../net"\nenabled = {enabled}\n}}\n')
+    assert by_nyl(module) == expected
+
+
+@pytest.mark.long
+def test_a_rollback_restores_a_value_for_plans(module: Terragrunt) -> None:
+    module.configure(f"inputs = {{ size = {SIZE} }}\n" + generate(box(f"${{{SIZE}}}")))
+    with patch.object(session, "is_redeployment", return_value=True):
+        assert by_nyl(module) == "tiny"
 
 
 @pytest.mark.long

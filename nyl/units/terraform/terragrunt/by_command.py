@@ -54,8 +54,11 @@ class ComparedVariables(Struct, frozen=True):
     """Inputs that may differ. A plan does not store them, so the apply gets its own values."""
 
 
-def find_settings(traced: TerragruntConfig) -> ByCommand:
-    """Return the settings that are computed from the command, given the result of `TerragruntConfig.traced`."""
+def find_settings(config: TerragruntConfig) -> ByCommand:
+    """Return the settings that the command may make different for `plan` and `apply`."""
+    if not config.command_reads:
+        return ByCommand()
+    traced = config.traced("plan", "apply")
     if any(is_marked(get("path")) for _, get in traced.blocks("include")):  # the included file can set anything
         return ByCommand(frozenset({ANY}), frozenset({ANY}), has_var_files=True, files=_ALL_MODULE_FILES)
     extra_arguments = [get for _, get in traced.blocks("terraform", "extra_arguments")]

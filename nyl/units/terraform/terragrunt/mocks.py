@@ -6,35 +6,35 @@ A disabled dependency keeps its mocks. They are its only values, and `terragrunt
 import os
 import shutil
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from nyl.units.driver import ExecutionContext
-from nyl.units.terraform.analysis.terragrunt.config import Dependency, TerragruntConfig
+from nyl.units.terraform.analysis.terragrunt.command_tracing import is_marked
+from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig
 from nyl.units.terraform.terragrunt.mock_edits import MOCKS, MockEdit, choose_edits, optional_labels, without_mocks
 
 
 class MockFiles:
-    """The files in the checkout at `root` that can give a unit mocks. Raises OSError.
+    """The files in the checkout at `root` that can give a unit mocks. Raises OSError."""
 
-    `dependencies` are those of `config.traced()`.
-    """
-
-    def __init__(
-        self, config: TerragruntConfig, dependencies: Collection[Dependency], root: Path, context: ExecutionContext
-    ) -> None:
+    def __init__(self, config: TerragruntConfig, root: Path, context: ExecutionContext) -> None:
         self._root = root
         self._context = context
         # A symlink can lead out of the checkout, to a file that is not nyl's to edit.
         resolved = {Path(os.path.realpath(file)) for file in _configuration_files(config, root)}
         texts = {file: file.read_bytes() for file in resolved if file.is_relative_to(root) and file.is_file()}
         self._originals = {file: text for file, text in texts.items() if MOCKS.encode() in text}
+        dependencies = config.traced("plan", "apply", "destroy").dependencies
         # Edits go by label, and a file that `read_terragrunt_config` reads can use a label for another dependency.
         counts = Counter(each.name for each in dependencies)
         self._unambiguous = {label for label, count in counts.items() if count == 1 and not config.unread}
         disabled = {each.name for each in dependencies if not (each.is_enabled or each.is_overridable)}
         self._edits = choose_edits(texts, optional_labels(dependencies))
         self._edits |= dict.fromkeys(disabled & self._unambiguous, MockEdit.KEEP)
+        rendered = config.traced("plan", "render").dependencies
+        self.unknown_to_render = {each.name for each in rendered if is_marked(each.enabled)}
+        """The dependencies that `terragrunt render` may report as disabled although a plan enables them."""
         self.are_removed = False
 
     def remove(self) -> None:

@@ -30,6 +30,7 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.git.worktree.scans import remove
+from nyl.units.context import is_redeployment
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.inputs import Exclusion
 from nyl.units.outcomes import FailureCategory, NativeCommand
@@ -112,8 +113,7 @@ class TerragruntSession:
         for problem, fix in (*spec_problems(unit.spec), *config_problems(self.config, binary.program)):
             raise TerraformError(f"{problem}; {fix}", FailureCategory.START)  # only the first is reported
         self._terragrunt = find_terragrunt(context, directory)
-        traced = self.config.traced()
-        self._by_command = by_command.find_settings(traced) if self.config.command_reads else by_command.ByCommand()
+        self._by_command = by_command.find_settings(self.config)
         self._spec_variables = frozenset(unit.spec.get("variables", ()))
         self._plan_var_options: tuple[str, ...] = ()
         """The variable options of the last plan, including nyl's own."""
@@ -130,7 +130,7 @@ class TerragruntSession:
         # Use options, because a hook or provisioner that runs its own Terragrunt would inherit environment variables.
         paths = {"tf-path": self._relay, "working-dir": directory, "download-dir": directory / relay.CACHE}
         self._options = [f"--{name}={path}" for name, path in paths.items()]
-        self.mocks = MockFiles(self.config, traced.dependencies, self._root, context)
+        self.mocks = MockFiles(self.config, self._root, context)
         """The caller can remove `mock_outputs` before `init`."""
         for stale in (self._relay_directory, directory / relay.CACHE):
             if os.path.lexists(stale):
@@ -153,7 +153,7 @@ class TerragruntSession:
         elif tool_command == "apply":
             result, call = self._run_apply([terragrunt_command, *options], variables, run_process)
         else:
-            result, call = self._run_recorded(run_process, self._invocation(arguments, variables, tool_command))
+            result, call = self._run_deciding_mocks(run_process, self._invocation(arguments, variables, tool_command))
 
         if result.exit_code is None or result.timed_out or result.cancelled:
             return result
@@ -178,16 +178,25 @@ class TerragruntSession:
         return self._tool_result(tool_command, options, result, call)
 
     def _run_init(self, arguments: Sequence[str], variables: Mapping[str, str], run_process: _RunProcess) -> _Recorded:
-        result, call = self._run_recorded(run_process, self._invocation(arguments, variables, "init"))
+        result, call = self._run_deciding_mocks(run_process, self._invocation(arguments, variables, "init"))
         failed_before_tool = call is None and result.exit_code == 1
-        undecided = self.mocks.undecided & unresolved_dependencies(result.last_output)
-        if failed_before_tool and undecided and self.mocks.decide(self._are_enabled(undecided, variables)):
-            return self._run_init(arguments, variables, run_process)
         if failed_before_tool and (self._dependency_outputs() or self.config.command_reads):
             # An output may be missing only for `init`: `mock_outputs` are often allowed only for `plan`, and
             # `skip_outputs` can depend on the command. So let Terragrunt run `plan`, which starts with `init`. The
             # relay drops the plan.
-            return self._run_recorded(run_process, self._invocation(["plan"], variables, tool_command=None))
+            return self._run_deciding_mocks(run_process, self._invocation(["plan"], variables, tool_command=None))
+        return result, call
+
+    def _run_deciding_mocks(self, run_process: _RunProcess, invocation: NativeCommand) -> _Recorded:
+        """Run Terragrunt. If it rejects a dependency whose mocks are forbidden, empty or restore them and try again."""
+        result, call = self._run_recorded(run_process, invocation)
+        failed_before_tool = call is None and result.exit_code == 1
+        undecided = self.mocks.undecided & unresolved_dependencies(result.last_output)
+        if not (failed_before_tool and undecided):
+            return result, call
+        assumed_enabled = dict.fromkeys(undecided & self.mocks.unknown_to_render, True)
+        if self.mocks.decide(self._are_enabled(undecided, invocation.variables) | assumed_enabled):
+            return self._run_deciding_mocks(run_process, invocation)
         return result, call
 
     def _are_enabled(self, labels: Iterable[str], variables: Mapping[str, str]) -> dict[str, bool]:
@@ -214,6 +223,7 @@ class TerragruntSession:
         checks: dict[str, Any] = {}
         checks["saved_plan"] = {
             "is_teardown": self._has_destroy_plan,
+            "is_redeployment": settings != by_command.ByCommand() and is_redeployment(self._context),
             "shared": shared_variables(self.config),  # the variables that may differ, such as a token for each command
             "options": STOPPING,  # the options that the apply must not add, such as -target
             "by_command": _input_names(compared.inputs),

@@ -6,7 +6,7 @@ Here `size` evaluates to `tiny` or `large`, each followed by `MARK`, and `time` 
 between a plan and its apply, but only `size` is meant to. A marked value may still be the same for both commands.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from nyl.units.terraform.analysis.syntax import Expression
 from nyl.units.terraform.analysis.values import ANY, Choice, Value, either, is_known, options
@@ -16,15 +16,18 @@ MARK = f"{ANY}\2"
 _COMMAND = f"{MARK}command"
 COMMAND_FUNCTIONS = {"get_terraform_command": _COMMAND, "get_terraform_cli_args": MARK}
 """The functions that read the command, with their results."""
-_DEPLOYING = ("plan", "apply", "destroy")
 _KEEP_ELEMENTS = ("compact", "concat", "distinct", "flatten", "merge", "tolist", "tomap", "try")
 """The functions that pass on elements unchanged, so that a marked element does not affect the others."""
 
 
 class CommandTracer:
-    """Carries `MARK` from the operands of each expression to its result."""
+    """Carries `MARK` from the operands of each expression to its result.
 
-    def __init__(self) -> None:
+    A test that has the same result for all `commands` is not marked, such as `== "destroy"` for `plan` and `apply`.
+    """
+
+    def __init__(self, commands: Collection[str]) -> None:
+        self._commands = commands
         self._operands: list[list[Value]] = [[]]
         """For each expression that is being evaluated, the values of its operands so far. The innermost is last."""
 
@@ -32,7 +35,7 @@ class CommandTracer:
         """Return the expression's value. `evaluate` computes it, and calls this method for each operand."""
         self._operands.append([])
         value = evaluate()
-        result = _traced(expression, self._operands.pop(), value)
+        result = _traced(expression, self._operands.pop(), value, self._commands)
         self._operands[-1].append(result)
         return result
 
@@ -53,24 +56,24 @@ def unknown_from(sources: Sequence[Value]) -> Value:
     return MARK if any(map(is_marked, sources)) else ANY
 
 
-def _traced(expression: Expression, operands: Sequence[Value], value: Value) -> Value:
+def _traced(expression: Expression, operands: Sequence[Value], value: Value, commands: Collection[str]) -> Value:
     kind, detail, *_ = expression
     operation = detail[0] if kind == "call" else detail if kind == "operator" else kind
-    outcome = _comparison_outcome(operation, operands)
+    outcome = _comparison_outcome(operation, operands, commands)
     if outcome is not None:
         return outcome
     return _marked(value) if _affects_whole_result(operation, operands, value) else value
 
 
-def _comparison_outcome(operation: str, operands: Sequence[Value]) -> bool | None:
-    """Evaluate a test such as `get_terraform_command() == "init"`, if all commands that deploy give one result."""
+def _comparison_outcome(operation: str, operands: Sequence[Value], commands: Collection[str]) -> bool | None:
+    """Evaluate a test such as `get_terraform_command() == "init"`, if all `commands` give one result."""
     if operation not in ("==", "!=", "contains") or len(operands) != 2 or _COMMAND not in operands:
         return None
     other = operands[1] if operands[0] == _COMMAND else operands[0]
-    commands = other if operation == "contains" else [other]
-    if not isinstance(commands, list) or not all(map(is_known, commands)):
+    listed = other if operation == "contains" else [other]
+    if not isinstance(listed, list) or not all(map(is_known, listed)):
         return None
-    matches = {command in commands for command in _DEPLOYING}
+    matches = {command in listed for command in commands}
     if len(matches) > 1:
         return None
     return not matches.pop() if operation == "!=" else matches.pop()
