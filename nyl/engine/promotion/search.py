@@ -203,6 +203,8 @@ class Search(Struct, frozen=True, dict=True):
         target_state = self.histories.log(target).states.snapshot
         # The version no longer declares a unit whose removal is held back.
         held_changes = version.held_changes({*version.record.ownership, *target_state.desired})
+        if not held_changes:
+            return {}
         # The source's other targets only show whether a unit is meant for one of them, which needs no state.
         others = project.environments.keys() & {path.to_environment for path in project.paths_from(source)}
         states = {**dict.fromkeys(others), target: target_state}
