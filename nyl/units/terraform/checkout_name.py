@@ -7,7 +7,7 @@ clone named `shop`, but `tree-backups` in nyl's checkout. `check_checkout_name` 
    fallback that is not used.
 2. The plan adds a word that contains the name, such as `tree-backups`. A word that the state already has does not
    count, because it is the real name of something that was deployed.
-3. The unit was never deployed from this commit. A rollback restores the old name, and cannot edit its commit.
+3. The run is no rollback, which restores the old name and cannot edit its commit.
 
 Each step runs only if the cheaper one before it finds something, so most units need only a search of their text.
 """
@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from nyl.core.diagnostics import Location
-from nyl.units.context import is_redeployment
+from nyl.units.context import is_rollback
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.inputs import SOURCE
 from nyl.units.terraform.workdir import Workdir, module_files
@@ -38,7 +38,7 @@ def check_checkout_name(workdir: Workdir, plan: Callable[[], Mapping[str, Any]])
         from nyl.units.terraform.terragrunt.checks import checkout_name_in_commands
 
         locations.update(checkout_name_in_commands(workdir.terragrunt.config))
-    if locations and adds_checkout_name(plan(), root) and not is_redeployment(workdir.context):
+    if locations and adds_checkout_name(plan(), root) and not is_rollback(workdir.context):
         places = ", ".join(map(str, sorted(locations)))
         raise TerraformError(
             f"a planned value depends on the name of the repository's directory ({places}), which is `{root.name}` in "

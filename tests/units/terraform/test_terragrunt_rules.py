@@ -128,15 +128,13 @@ def call(*arguments: str, generated: Any = (), **variables: str) -> dict[str, An
     return {**record, "files": {}, "by_command": []}
 
 
-@pytest.mark.parametrize(("is_teardown", "is_redeployment"), [(False, False), (True, False), (False, True)])
-def test_other_values_for_apply_stop_it_except_in_a_teardown_or_rollback(
-    is_teardown: bool, is_redeployment: bool
-) -> None:
+@pytest.mark.parametrize(("is_teardown", "is_rollback"), [(False, False), (True, False), (False, True)])
+def test_other_values_for_apply_stop_it_except_in_a_teardown_or_rollback(is_teardown: bool, is_rollback: bool) -> None:
     plan = call(generated={"a.tf": "1", "b.tf": "1", "c.tfvars": "1"}, TF_VAR_a="1", TF_VAR_e="1")
     apply = call("saved", generated={"b.tf": "1"}, TF_VAR_a="2", TF_VAR_e="2")
     names = {"shared": ["TF_VAR_a"], "options": [], "by_command": ["TF_VAR_a"], "ephemeral": ["TF_VAR_e"]}
-    checked = for_saved_plan(apply, plan, is_teardown=is_teardown, is_redeployment=is_redeployment, **names)
-    assert checked["by_command"] == ([] if is_teardown or is_redeployment else ["the variable `a`", "the file a.tf"])
+    checked = for_saved_plan(apply, plan, is_teardown=is_teardown, is_rollback=is_rollback, **names)
+    assert checked["by_command"] == ([] if is_teardown or is_rollback else ["the variable `a`", "the file a.tf"])
     assert (checked["unplanned"], checked["variables"]) == ([], {"TF_VAR_a": "1", "TF_VAR_e": "2"})
 
 
@@ -192,6 +190,11 @@ def test_a_dependency_that_a_teardown_enables_has_no_mocks(tmp_path: Path) -> No
 def test_render_is_not_trusted_if_it_may_differ_from_a_plan(tmp_path: Path, command: str, expected: set[str]) -> None:
     text = dependency(f'enabled = run_cmd("x") && {COMMAND} != "{command}"')
     assert removed_mocks(Bench(tmp_path), {UNIT: text}).unknown_to_render == expected
+
+
+def test_an_autoinclude_does_not_hide_that_the_command_enables_a_dependency(tmp_path: Path) -> None:
+    files = {UNIT: dependency(f'enabled = {COMMAND} != "render"'), AUTOINCLUDE: 'dependency "net" { enabled = false }'}
+    assert removed_mocks(Bench(tmp_path), files).unknown_to_render == {"net"}
 
 
 def test_terragrunt_decides_whether_an_autoinclude_disables_a_dependency(tmp_path: Path) -> None:

@@ -210,7 +210,7 @@ def test_a_plan_decides_whether_a_dependency_is_disabled(
 @pytest.mark.long
 def test_a_rollback_restores_a_value_for_plans(module: Terragrunt) -> None:
     module.configure(f"inputs = {{ size = {SIZE} }}\n" + generate(box(f"${{{SIZE}}}")))
-    with patch.object(session, "is_redeployment", return_value=True):
+    with patch.object(session, "is_rollback", return_value=True):
         assert by_nyl(module) == "tiny"
 
 

@@ -223,7 +223,7 @@ def for_saved_plan(
     plan: Mapping[str, Any],
     *,
     is_teardown: bool,
-    is_redeployment: bool,
+    is_rollback: bool,
     shared: list[str],
     options: list[str],
     by_command: list[str],
@@ -238,7 +238,7 @@ def for_saved_plan(
     such as a token can differ each time.
 
     The variables in `by_command` and the generated files are computed from Terragrunt's command. Their differences are
-    listed in the result's `by_command`, and stop the apply too, except in a redeployment: a rollback restores what was
+    listed in the result's `by_command`, and stop the apply too, except in a rollback, which restores what was
     deployed, and cannot edit its commit. The variables in `ephemeral` keep the apply's values.
     """
     apply_inputs = _inputs(call)
@@ -269,7 +269,7 @@ def for_saved_plan(
         "arguments": [*kept, plan_file],
         "variables": other_variables | plan_inputs | own_inputs,
         "unplanned": [] if is_teardown else unplanned,
-        "by_command": [] if is_teardown or is_redeployment else call["by_command"] + differences,
+        "by_command": [] if is_teardown or is_rollback else call["by_command"] + differences,
     }
 
 

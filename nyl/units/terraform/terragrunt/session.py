@@ -30,7 +30,7 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.git.worktree.scans import remove
-from nyl.units.context import is_redeployment
+from nyl.units.context import is_rollback
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.inputs import Exclusion
 from nyl.units.outcomes import FailureCategory, NativeCommand
@@ -223,7 +223,7 @@ class TerragruntSession:
         checks: dict[str, Any] = {}
         checks["saved_plan"] = {
             "is_teardown": self._has_destroy_plan,
-            "is_redeployment": settings != by_command.ByCommand() and is_redeployment(self._context),
+            "is_rollback": settings != by_command.ByCommand() and is_rollback(self._context),
             "shared": shared_variables(self.config),  # the variables that may differ, such as a token for each command
             "options": STOPPING,  # the options that the apply must not add, such as -target
             "by_command": _input_names(compared.inputs),
