@@ -30,6 +30,7 @@ from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestation_status import document_reports, environment_attestation_names
 from nyl.engine.rules.drift import DRIFTED
+from nyl.engine.rules.lifecycle import is_tombstone
 from nyl.engine.rules.overtaking import runs_held_version
 from nyl.project.resources import Environment
 from nyl.state.model import renaming
@@ -373,7 +374,9 @@ class SettledVersion:
         files = reader.files(self._desired, units)[FileRole.DESIRED]
         documents = reader.read_many(codec.DESIRED_UNIT, files, containing=b"hold")
         held_back = (unit for unit, each in documents.items() if each.hold and (each.hold.pending or each.deletion))
-        return tuple(sorted(held_back))
+        # A teardown changes no receipt of a declared unit, so the version outlasts the hold of a removed one.
+        remaining = {unit for unit, each in self._states.snapshot.desired.items() if not is_tombstone(each)}
+        return tuple(sorted(remaining.union(self.record.ownership).intersection(held_back)))
 
     @cached_property
     def unit_attestations(self) -> Mapping[str, Attestations]:

@@ -34,6 +34,7 @@ _TERRAGRUNT_ACTION = "gruntwork-io/terragrunt-action"
 _TERRAGRUNT_DOWNLOAD = re.compile(r"gruntwork-io/terragrunt/releases/download/([^/\s]+)/")
 _APPLY = re.compile(r"\bapply\b")
 _FORMAT = re.compile(r"\bfmt\b")
+_CHECK = re.compile(r"\b(?:fmt|init|validate|tflint)\b")
 _USES_STATE = re.compile(r"\b(?:plan|apply)\b")
 _OLDEST_TERRAFORM = "0.15.3"
 """The first release with `apply -json`, which nyl needs."""
@@ -70,7 +71,8 @@ def _usable_pins(tool: str, pins: set[str]) -> list[str]:
 
 
 def _only_formats(steps: Sequence[WorkflowStep]) -> bool:
-    return _mentions(_FORMAT, steps) and not _mentions(_USES_STATE, steps)
+    has_other_script = any(step.script and not _CHECK.search(step.script) for step in steps)  # such as `make deploy`
+    return _mentions(_FORMAT, steps) and not (has_other_script or _mentions(_USES_STATE, steps))
 
 
 def _mentions(word: re.Pattern[str], steps: Sequence[WorkflowStep]) -> bool:

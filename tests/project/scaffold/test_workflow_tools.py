@@ -71,6 +71,11 @@ def test_a_job_that_only_formats_identifies_no_tool() -> None:
     assert workflow_tools({CI: workflow(job(terraform("1.5.7"), {"run": "terraform fmt -check"}))}) == {}
 
 
+def test_a_job_that_formats_and_runs_a_script_counts() -> None:
+    steps = tofu("1.8.8"), {"run": "tofu fmt -check"}, {"run": "make deploy"}
+    assert workflow_tools({CI: workflow(job(*steps))}) == {"OpenTofu": ["1.8.8"]}
+
+
 def test_only_the_tool_that_applies_counts() -> None:
     jobs = job(terraform("1.5.7"), {"run": "terraform validate"}), job({"uses": "dflook/tofu-apply@v2"})
     assert workflow_tools({CI: workflow(*jobs)}) == {"OpenTofu": []}

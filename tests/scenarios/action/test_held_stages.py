@@ -162,12 +162,17 @@ def test_a_held_change_is_promoted_only_to_a_target_that_holds_it_too(world):
     assert live(world, "prod") == ["2", "3"]
 
 
-def test_a_held_removal_is_not_promoted(world):
+def test_a_held_removal_is_promoted_only_after_its_teardown(world):
     hold(promoted(world), "dev")
     world.remove("units/mailer.yaml").commit()
     world.reconcile("-e", "dev", "--allow-teardown", exits=2)
 
     assert printed(world.report("promote", "release", "--revision", "HEAD", exits=2), "nyl hold")
+
+    world.nyl("resume", "-e", "dev", "--unit", "mailer")
+    world.nyl("promote", "release", "--revision", "HEAD", exits=2)
+    world.reconcile("-e", "dev", "--allow-teardown")
+    world.nyl("promote", "release", "--revision", "HEAD")
 
 
 @pytest.mark.long
