@@ -21,6 +21,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.states import ledger_of
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.ledger import Edits
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.lease import assess_lease
 from nyl.state.model.snapshot import StateSnapshot
@@ -54,7 +55,7 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
     if isinstance(loaded, NylError):
         raise loaded
     ledger = ledger_of(store, snapshot)
-    ledger.desired[name] = document  # A killed run's document is not in the snapshot yet.
+    ledger.apply(Edits({name: document}))  # A killed run's document is not in the snapshot yet.
     receipt = ledger.facts_of(name)
 
     def unlock_in_checkout(context: "UnitContext") -> ToolOutcome:

@@ -83,7 +83,7 @@ def _check_deletable(teardowns: Teardowns) -> None:
     """Raise an error for each unit that would keep the state from being deleted, before any teardown starts."""
     ledger = teardowns.ledger
     environment = ledger.snapshot.environment
-    recorded_units = ledger.recorded
+    recorded_units = ledger.documents
     problems = Problems()
     for unit, document in sorted(recorded_units.items()):
         # An earlier `nyl teardown --all` holds torn-down units, so that no reconcile recreates them. Ignore those.

@@ -3,7 +3,7 @@
 Suppose that a reconcile died after it deployed `app`, and that `nyl teardown --unit db` runs next. The teardown imports
 the dead run's result for `app`, so the commit and the report list both `db` and `app`.
 
-`ledger.snapshot` is the state before the teardown, and `ledger.takeover` describes the import. `ledger.recorded` and
+`ledger.snapshot` is the state before the teardown, and `ledger.takeover` describes the import. `ledger.documents` and
 `ledger.desired_of` return the units' documents after the teardown.
 """
 
@@ -126,7 +126,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         changed_record = imported_record(self.ledger, self.override)
         latest_record = changed_record or self.ledger.snapshot.environment_record
         # A held unit is recorded even if it is not deployed, but only a deployed unit has a `uid`.
-        is_fully_torn_down = not any(document.unit.uid for document in self.ledger.recorded.values())
+        is_fully_torn_down = not any(document.unit.uid for document in self.ledger.documents.values())
         if is_fully_torn_down and latest_record is not None and latest_record.former_units:
             return _without_former_units(latest_record)
         return changed_record

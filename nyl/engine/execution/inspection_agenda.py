@@ -99,7 +99,7 @@ class Inspections(Struct):
         document = ended.started.document
         observed = self.ledger.observed_of(name)
         assert isinstance(outcome, Succeeded | NotApplied | Unknown)
-        self.ledger.inspected[name] = outcome
+        self.ledger.note_inspection(name, outcome)
         if isinstance(outcome, Succeeded):
             unit = ended.started.unit
             # This is the approval with which the dead run started the unit, if any.

@@ -43,7 +43,7 @@ class OwnerIndex:
         """Forget the units that the run has torn down or released, and add the recorded ones that are still missing."""
         for name in self.in_this_environment.keys() & ledger.dropped:
             del self.in_this_environment[name]
-        for name, document in ledger.recorded.items():
+        for name, document in ledger.documents.items():
             is_deployed = document.unit.uid is not None
             if is_deployed and name not in self.in_this_environment:
                 self.update(claim_owners.recorded_claimant(self._recorded_units, document, ledger.observed_of(name)))

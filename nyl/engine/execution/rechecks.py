@@ -37,14 +37,14 @@ class DueRechecks(Struct, frozen=True):
         """Check the units in parallel, add the results to the ledger, and resolve the units' consumers again."""
         outcomes = self.executor.map(self._check, self.names)
         now = self.executor.invocation.workspace.clock.now()
-        rechecked = self.resolver.ledger.rechecked
+        ledger = self.resolver.ledger
         for name, outcome in outcomes.items():
             if isinstance(outcome, Failed):
                 self.executor.warnings.append(self._warning(name, outcome))
                 # An empty entry leaves the attestations outdated, and keeps this run from repeating the check forever.
-                rechecked[name] = driver_results({}, now)
+                ledger.note_recheck(name, driver_results({}, now))
             else:
-                rechecked[name] = driver_results(outcome.attestations, now)
+                ledger.note_recheck(name, driver_results(outcome.attestations, now))
         self.resolver.renew(self.names)
 
     def _check(self, name: str) -> VerifyOutcome:

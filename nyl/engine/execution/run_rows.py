@@ -171,7 +171,7 @@ def _dead_run_verdict(observed: ObservedUnit | None, *, has_new_receipt: bool) -
 
 def with_stopped_plan(row: UnitReport, ledger: Ledger) -> UnitReport:
     """If this run planned a unit but was not allowed to apply the plan, add the plan and its digest to the row."""
-    unapproved_digest = ledger.replanned.get(row.unit)  # None unless the plan differs from the approved one
+    unapproved_digest = ledger.unapproved_digests.get(row.unit)  # None unless the plan differs from the approved one
     row = replace(row, change_digest=unapproved_digest)
     stopped = ledger.stopped.get(row.unit)
     if stopped is None:

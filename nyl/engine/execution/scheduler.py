@@ -26,8 +26,7 @@ from nyl.engine.execution.audit import approvals_of
 from nyl.engine.execution.dispatcher import Dispatcher, Evaluated, ResultBatching
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.events import Listener, WaveStarted
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.plan_stops import LimitExceeded
+from nyl.engine.rules.ledger import Edits, Ledger
 from nyl.state.leasing.session import Session
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit, ObservedUnit
@@ -221,11 +220,7 @@ class Scheduler:
         """Undo `_start` for a unit that had no effect: revoke its start record, and restore its desired document."""
         self._revoke_start_record(name)
         self.outcome.dispatched.remove(name)
-        before = self._replaced_documents.pop(name)
-        if before is None:
-            del agenda.ledger.desired[name]
-        else:
-            agenda.ledger.desired[name] = before
+        agenda.ledger.reset_document(name, self._replaced_documents.pop(name))
 
     def _revoke_start_record(self, name: str) -> None:
         """Remove a start record with the next push. Otherwise, the unit would become uncertain if this run dies."""
@@ -236,9 +231,7 @@ class Scheduler:
         """Handle a driver that made no change because its plan differs from the approved one."""
         self._undo_start(name, agenda)
         # The report shows the new plan's digest and, if nyl itself stopped the plan, the reason.
-        agenda.ledger.replanned[name] = outcome.digest
-        if isinstance(outcome, LimitExceeded):
-            agenda.ledger.stopped[name] = outcome
+        agenda.ledger.note_unapproved_plan(name, outcome)
 
     def _record_result(self, ended: Ended, agenda: Agenda) -> None:
         if isinstance(ended.outcome, AwaitingApproval):
@@ -248,7 +241,7 @@ class Scheduler:
             # A unit in `outcome.ended` does not start again in this run.
             self.outcome.ended[ended.unit] = ended
         checkpoint = agenda.checkpoint(ended)
-        agenda.ledger.results[ended.unit] = checkpoint
+        agenda.ledger.apply(Edits(results={ended.unit: checkpoint}))
         self.outcome.unrecorded[ended.unit] = checkpoint
         self._has_unpushed_changes = True
 
@@ -327,16 +320,16 @@ class Scheduler:
             self.outcome.interruption = self.outcome.interruption or error.about(environment=self.facts.environment)
             return False
         self._batching.pushed(self._clock.monotonic() - before)
-        ledger.holds.update(holds)
+        ledger.receive_holds(holds)
         return True
 
     def _start(self, started: Started, wave: _Wave) -> None:
         name = started.unit.name
-        desired = wave.agenda.ledger.desired
+        ledger = wave.agenda.ledger
         if name not in self._replaced_documents:  # a teardown may start several times, but is reported once
             self.outcome.dispatched.append(name)
-        self._replaced_documents[name] = desired.get(name)
-        desired[name] = started.document
+        self._replaced_documents[name] = ledger.changed_documents.get(name)
+        ledger.apply(Edits({name: started.document}))
         wave.dispatcher.start(started)
 
 

@@ -30,7 +30,7 @@ from nyl.engine.resolution.resolver import Resolution, Resolver
 from nyl.engine.rules.attempts import with_attempts, with_teardown_copy, without_start
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.forward_only import forward_only_commit
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.ledger import Edits, Ledger
 from nyl.engine.rules.permissions import Permission, with_approval
 from nyl.engine.rules.readers import read_producers, with_state_changes
 from nyl.state.model.coordination import Checkpoint
@@ -180,7 +180,8 @@ class Executions(Struct, frozen=True):
             result = replace(result, observed=_with_claims(result.observed, request, ended.outcome))
         if _failed_before_effects(ended.outcome):
             observed = self.ledger.observed_of(name)
-            self.ledger.desired[name] = without_start(ended.started.document, self._replaced_documents[name], observed)
+            unstarted = without_start(ended.started.document, self._replaced_documents[name], observed)
+            self.ledger.apply(Edits({name: unstarted}))
         return result
 
     def _receipt_or_condition(self, ended: Ended) -> Checkpoint:

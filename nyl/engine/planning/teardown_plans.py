@@ -166,7 +166,7 @@ def _request_in_memory(
     environment_record = ledger.snapshot.environment_record
     deployed_source = Source(environment_record.source_commit if environment_record else "")
     facts = RunFacts.dry_run(environment.name, deployed_source, ledger.snapshot.desired_commit)
-    lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.recorded))
+    lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.documents))
     units = teardown_requests.requested_units(ledger, named)
     # The source may protect a unit in a way that the state does not record: Terragrunt may exclude the unit, or
     # `deletionPolicy: Retain` may have been committed after the last reconcile.

@@ -54,7 +54,7 @@ def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corre
     declared = {**by_former_name, **prepared.units}
     documents = dict[str, DesiredUnit]()
     warnings = list[Diagnostic]()
-    for name, newest in ledger.recorded.items():
+    for name, newest in ledger.documents.items():
         # This is the newest document, except that a Command gets the spec of its last success.
         recorded = for_teardown(newest, ledger.observed_of(name))
         unit = declared.get(name)

@@ -44,7 +44,7 @@ from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.attempts import attempts_of, for_teardown, with_teardown_copy, without_attempts
 from nyl.engine.rules.claim_conflicts import SEPARATE_PREVIEW
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.ledger import Edits, Ledger
 from nyl.engine.rules.previews import adds_own_claim
 from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.engine.run.transaction import Transaction
@@ -157,7 +157,7 @@ class _Removal(TeardownRun):
         without_holds = replace(snapshot, desired=desired, dead_holds={})
         self._ledger = load_ledger(self._transaction.store, without_holds, units={}, now=self._workspace.clock.now())
         # A unit without a uid has never run, or was torn down.
-        self._units = frozenset(name for name, document in self._ledger.recorded.items() if document.unit.uid)
+        self._units = frozenset(name for name, document in self._ledger.documents.items() if document.unit.uid)
         permissions = TeardownPermissions(
             allow_dependents=True, allow_incomplete=self._request.allow_incomplete, needs_approvals=False
         )
@@ -177,8 +177,8 @@ class _Removal(TeardownRun):
         """Request every unit's deletion, and yield the teardowns. Once they have run, collect the refusals."""
         ledger = self._ledger
         claims = self._lifecycle.claims
-        for name in self._units & ledger.recorded.keys():
-            ledger.desired[name] = self._marked_for_removal(ledger, name)
+        for name in self._units & ledger.documents.keys():
+            ledger.apply(Edits({name: self._marked_for_removal(ledger, name)}))
         teardowns = self._lifecycle.agenda(ledger)
         yield teardowns
         self._lifecycle.report_incomplete_removals()
@@ -199,12 +199,12 @@ class _Removal(TeardownRun):
         """
         if self._request.allow_incomplete or name not in self._corrected_by_source:
             return True
-        return not adds_own_claim(self._corrected_by_source[name], self._ledger.recorded[name])
+        return not adds_own_claim(self._corrected_by_source[name], self._ledger.documents[name])
 
     def _marked_for_removal(self, ledger: Ledger, name: str) -> DesiredUnit:
         """Mark a unit to be torn down, or to be released if it has no teardown or owns no resources."""
         observed = ledger.observed_of(name)
-        document = document_to_remove(ledger.recorded[name], observed, was_refused=name in self.refusals.units)
+        document = document_to_remove(ledger.documents[name], observed, was_refused=name in self.refusals.units)
         main_document = self._corrected_by_source.get(name, document)
         failed_documents = attempts_of(document, observed).versions
         has_teardown = any(map(self._lifecycle.kinds.tears_down, (main_document, *failed_documents)))

@@ -27,7 +27,7 @@ class DeclaredTwins:
         self._ledger = ledger
         self._commit = commit
         self._environment = ledger.snapshot.environment
-        self._recorded = ledger.recorded
+        self._recorded = ledger.documents
         self._declared_units = cache(self._render)
         self._has_commit = cache(SourceRemote(workspace).has_commit)
         self.scripts_in = cache(self._scripts)

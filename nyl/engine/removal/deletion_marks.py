@@ -12,7 +12,7 @@ environment selects. `kinds.tears_down` returns whether a unit's driver supports
 
 from collections.abc import Mapping
 
-from nyl.engine.rules.declarations import RecordedKinds, policy_of
+from nyl.engine.rules.declarations import RecordedDrivers, policy_of
 from nyl.engine.rules.lifecycle import Kind, is_tombstone
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DeletionReason, DesiredUnit, LifecycleState
@@ -33,7 +33,7 @@ def is_marked_for_deletion(document: DesiredUnit, owned: Mapping[str, Kind]) -> 
     return owned.get(unit.name) != (unit.api_version, unit.kind)  # The unit was removed or changed its kind.
 
 
-def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedKinds) -> bool:
+def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedDrivers) -> bool:
     """Return whether `nyl teardown --all` has marked a unit, but keeps its resources.
 
     That applies to a unit with Retain, and to a tombstone with resources. `stored` is the document before this run.
@@ -47,7 +47,7 @@ def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: Re
     return not keeps_only_receipt(stored, kinds)
 
 
-def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
+def keeps_only_receipt(document: DesiredUnit, kinds: RecordedDrivers) -> bool:
     """Return whether a unit is a receipt-only tombstone."""
     if not is_tombstone(document):
         return False

@@ -17,7 +17,7 @@ from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.removal.leaving import LifecycleChanges
 from nyl.engine.removal.teardown_record import TeardownRecord, remaining_resources
-from nyl.engine.rules.declarations import RecordedKinds, spared_since
+from nyl.engine.rules.declarations import RecordedDrivers, spared_since
 from nyl.engine.rules.holds import HeldDeclaration, describe_held_unit, with_pending
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_requested_or_started, is_tombstone
@@ -49,7 +49,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def tombstones_and_holds(self) -> Iterator[tuple[str, DesiredUnit]]:
         """Yield the unselected units that stay in the state without a decision: tombstones and undeployed held ones."""
-        for name, document in sorted(self.ledger.recorded.items()):
+        for name, document in sorted(self.ledger.documents.items()):
             if name in self.record.decisions or self.is_selected(name):
                 continue
             is_held_and_undeployed = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
@@ -85,7 +85,7 @@ class Deletions(Struct, frozen=True, dict=True):
             return False
         return self.settlement.owned.get(name) == (document.unit.api_version, document.unit.kind)
 
-    def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
+    def effect_of(self, kinds: RecordedDrivers, document: DesiredUnit) -> LeavingEffect:
         """Return whether a leaving unit is torn down, retained or released."""
         if document.unit.name in self.spared:
             return LeavingEffect.RETAIN
@@ -130,7 +130,7 @@ class Deletions(Struct, frozen=True, dict=True):
     def details(self) -> dict[str, object]:
         """The fields that the deletions add to the transition commit's summary."""
         dead_runs = self.ledger.takeover
-        overridden_consumers = self.record.allowed  # Unit -> the consumers that --allow-dependents overrode.
+        overridden_consumers = self.record.overridden_consumers
         fields: dict[str, object] = {
             "released": self.released,
             "retained": dict(sorted((self.spared | self.record.retained).items())),
@@ -159,7 +159,7 @@ class Deletions(Struct, frozen=True, dict=True):
         """
         desired_before_run = self.ledger.snapshot.desired
         spared: dict[str, object] = {}
-        for name, document in self.ledger.desired.items():
+        for name, document in self.ledger.changed_documents.items():
             was_tombstone = name in desired_before_run and is_tombstone(desired_before_run[name])
             if spared_since(document) and not was_tombstone:
                 spared[name] = remaining_resources(document, self.observed_of(name))

@@ -18,7 +18,7 @@ from nyl.state.model.documents import DesiredUnit
 def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
     """Yield the warnings for the `named` units. The ledger must already record that their teardown was requested."""
     consumers = dependents_of(ledger_producers(ledger))
-    declared = owned_kinds(ledger.recorded)  # the units that were declared at the last reconcile
+    declared = owned_kinds(ledger.documents)  # the units that were declared at the last reconcile
     for name in sorted(named):
         document = ledger.desired_of(name)
         # Skip a unit that is not deployed, or whose teardown has already started.

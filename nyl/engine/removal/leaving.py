@@ -2,8 +2,8 @@
 
 Suppose that a commit deletes the declaration of `db`. From its `deletionPolicy` and its driver, `leaving_rules` decides
 the *effect* of leaving: `db` is torn down, retained as a tombstone, or released. `mark_leaving_units` writes a *mark*,
-the field `deletion` of the unit's desired document. The marked document goes into `ledger.desired`, which has the run's
-changes to the state. `nyl teardown` marks a unit with `with_request` instead, even if the unit is still declared.
+the field `deletion` of the unit's desired document. `nyl teardown` marks a unit with `with_request` instead, even if
+the unit is still declared.
 """
 
 from collections.abc import Mapping
@@ -13,8 +13,8 @@ from msgspec import Struct
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.attempts import for_teardown
-from nyl.engine.rules.declarations import RecordedKinds
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.declarations import RecordedDrivers
+from nyl.engine.rules.ledger import Edits, Ledger
 from nyl.engine.rules.lifecycle import (
     RETURNS,
     Kind,
@@ -43,7 +43,7 @@ class LifecycleChanges(Struct, frozen=True):
 
 
 def mark_leaving_units(
-    ledger: Ledger, owned: Mapping[str, Kind], leaving_rules: RecordedKinds, *, deletes: bool
+    ledger: Ledger, owned: Mapping[str, Kind], leaving_rules: RecordedDrivers, *, deletes: bool
 ) -> LifecycleChanges:
     """Mark the recorded units that have left the ownership set as deleting, and those that have returned as active.
 
@@ -52,7 +52,7 @@ def mark_leaving_units(
     """
     transitions: dict[str, LifecycleTransition] = {}
     documents_before: dict[str, DesiredUnit] = {}
-    for name, document in ledger.recorded.items():
+    for name, document in ledger.documents.items():
         declared_kind = owned.get(name)
         recorded_kind = (document.unit.api_version, document.unit.kind)
         if declared_kind == recorded_kind:
@@ -61,7 +61,7 @@ def mark_leaving_units(
             with_newest_policy = leaving_rules.with_policy(document)
             if with_newest_policy != document and not ledger.is_held(name):
                 document = with_newest_policy
-                ledger.desired[name] = document
+                ledger.apply(Edits({name: document}))
             # A Command is torn down with its last successful spec, because a failed spec may name the wrong resources.
             document = for_teardown(document, ledger.observed_of(name))
             effect = leaving_rules.leaving_effect(document)
@@ -76,7 +76,7 @@ def mark_leaving_units(
         if transition.document is None:  # Nothing is left to record, as for a removed unit that never ran.
             ledger.drop(name)
         else:
-            ledger.desired[name] = transition.document
+            ledger.apply(Edits({name: transition.document}))
     return LifecycleChanges(owned, transitions, documents_before)
 
 
@@ -92,7 +92,7 @@ def _successor_address(ledger: Ledger, name: str) -> str | None:
     return look_alike.address
 
 
-def with_request(ledger: Ledger, name: str, options: TeardownOptions, leaving_rules: RecordedKinds) -> DesiredUnit:
+def with_request(ledger: Ledger, name: str, options: TeardownOptions, leaving_rules: RecordedDrivers) -> DesiredUnit:
     """Return a unit's document, marked for `nyl teardown`.
 
     The mark is normally a *request*, which records the command's options and lets the teardown proceed. If the unit has

@@ -17,7 +17,7 @@ from nyl.engine.prepare.declaration_checks import CommitFiles
 from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.hiding_files import UnreadableFiles
-from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, decide_policy, policy_of
+from nyl.engine.rules.declarations import RecordedDrivers, can_change_policy, decide_policy, policy_of
 from nyl.engine.rules.lineage import Declaration, Lineage
 from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy
@@ -66,7 +66,7 @@ class RemovalEvidence:
     def __init__(self, workspace: Workspace, environment: Environment, commit: str, deployed: str | None) -> None:
         self._environment = environment
         self._commit = commit
-        self._supports_teardown = RecordedKinds(workspace.recorded_driver).tears_down
+        self._supports_teardown = RecordedDrivers(workspace.recorded_driver).tears_down
         self._history = DeclarationHistory(workspace, environment)
         self._files_at = cache(partial(CommitFiles, workspace))
         self._files = self._files_at(commit)

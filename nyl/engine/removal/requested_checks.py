@@ -26,7 +26,7 @@ from nyl.engine.removal.checkout_declarations import retained_in_checkout
 from nyl.engine.removal.removal_checks import deployed_commit
 from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.removal.twins import surviving_twins
-from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, policy_of, spared_since
+from nyl.engine.rules.declarations import RecordedDrivers, can_change_policy, policy_of, spared_since
 from nyl.engine.rules.ledger import Ledger
 from nyl.git.history import search_history
 from nyl.project.resources import Environment
@@ -42,7 +42,7 @@ class _SelectedSource(Struct, frozen=True):
 
 
 def record_protected_units(
-    workspace: Workspace, environment: Environment, ledger: Ledger, kinds: RecordedKinds, override: str | None = None
+    workspace: Workspace, environment: Environment, ledger: Ledger, kinds: RecordedDrivers, override: str | None = None
 ) -> None:
     """Record the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
 
@@ -50,7 +50,7 @@ def record_protected_units(
     overrides the policy in nyl's state. It stores the twin of each protected script in `ledger.look_alikes`.
     """
     # Skip the units without a teardown, and those whose policy is final, as when the teardown has started.
-    documents = [each for each in ledger.recorded.values() if can_change_policy(each) and kinds.tears_down(each)]
+    documents = [each for each in ledger.documents.values() if can_change_policy(each) and kinds.tears_down(each)]
     if not documents:
         return
     remote = SourceRemote(workspace)
@@ -70,7 +70,7 @@ def record_protected_units(
             kinds.policies[unit.uid] = DeletionPolicy.RETAIN
         elif unit_policies:  # If no commit could be read, the policy in the state still applies.
             kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
-    ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
+    ledger.note_look_alikes(surviving_twins(workspace, ledger, kinds, commits))
 
 
 def _retained_outside_source(

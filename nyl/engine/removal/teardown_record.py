@@ -4,7 +4,7 @@ from msgspec import Struct, field
 
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.rules.declarations import RecordedKinds
+from nyl.engine.rules.declarations import RecordedDrivers
 from nyl.engine.rules.teardown import TeardownDecision
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
@@ -21,7 +21,7 @@ class TeardownRecord(Struct):
     """Unit that became a tombstone -> its `remaining_resources`."""
     released: dict[str, object] = {}
     """Released unit -> its `remaining_resources`."""
-    allowed: dict[str, tuple[str, ...]] = {}
+    overridden_consumers: dict[str, tuple[str, ...]] = {}
     """Unit -> the consumers that --allow-dependents overrode."""
     incomplete: dict[str, str] = {}
     """Unit -> the resources that its teardown may have left behind."""
@@ -37,7 +37,7 @@ class TeardownRecord(Struct):
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
 
-    def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
+    def effect_of(self, kinds: RecordedDrivers, document: DesiredUnit) -> LeavingEffect:
         """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""
         return self.effects.get(document.unit.name) or kinds.leaving_effect(document)
 

@@ -22,7 +22,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.removal.requested_checks import commits_for_exclusions, record_protected_units
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.holds import DeclaredKinds, hold_unrecorded_unit
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.ledger import Edits, Ledger
 from nyl.engine.rules.requested_teardowns import TeardownOptions, unknown_units
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DeletionIntent, Hold, TeardownRequested
@@ -30,7 +30,7 @@ from nyl.state.model.documents import DeletionIntent, Hold, TeardownRequested
 
 def requested_units(ledger: Ledger, named: frozenset[str] | None) -> frozenset[str]:
     """Return the `named` units, or all recorded ones for None. Raises NYL-UNIT-UNKNOWN."""
-    recorded = ledger.recorded
+    recorded = ledger.documents
     if named is None:
         return frozenset(recorded)
     # A killed teardown may have removed a unit already. Repeating its command must not fail for that unit.
@@ -63,7 +63,7 @@ def apply_protections(
 
 def request_teardown(lifecycle: LifecycleWork, ledger: Ledger, units: Set[str], options: TeardownOptions) -> None:
     """Add a teardown request to the units' documents in the ledger. Raises NYL-TEARDOWN-UNSUPPORTED."""
-    requested = lifecycle.record_requests(ledger, units & ledger.recorded.keys(), options)
+    requested = lifecycle.record_requests(ledger, units & ledger.documents.keys(), options)
     for name, document in requested.items():
         needs_teardown = document.deletion is not None and document.deletion.intent is DeletionIntent.TEARDOWN
         # A request overrides the deletion policy, so it would even send a unit without a teardown to its driver.
@@ -81,7 +81,7 @@ def hold_undeployed_units(ledger: Ledger, requested: TeardownRequested) -> None:
     for name in record.ownership:
         is_deleted_by_this_run = name in ledger.dropped
         if ledger.desired_of(name) is None and not is_deleted_by_this_run:
-            ledger.desired[name] = hold_unrecorded_unit(ledger.snapshot.environment, name, hold, unknown_kinds)
+            ledger.apply(Edits({name: hold_unrecorded_unit(ledger.snapshot.environment, name, hold, unknown_kinds)}))
 
 
 def _unsupported(environment: str, unit: str, kind: str) -> NylError:

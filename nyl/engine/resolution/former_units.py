@@ -71,7 +71,7 @@ def recall_former_units(
         is_hotfix = forks.is_diverged(former.removed_at)
         if not is_hotfix:
             rolled_back_scripts.append(name)
-    ledger.replacements = dict.fromkeys(rolled_back_scripts, newer_units)
+    ledger.note_replacements(rolled_back_scripts, newer_units)
     # With --reapply, a unit that would be skipped or blocked here runs as a new unit.
     return {name: resolution for name, resolution in resolutions.items() if name not in reapplied}
 
@@ -117,7 +117,7 @@ def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ..
     Units whose removal is already recorded are left out. So are units with `forwardOnly: true`, which a rollback keeps.
     """
     newer = []
-    for name, document in sorted(ledger.recorded.items()):
+    for name, document in sorted(ledger.documents.items()):
         if name in prepared.units:
             continue
         is_removal_recorded = not is_owned(document)
@@ -139,7 +139,7 @@ def _removed_scripts_with_records(
     record = ledger.snapshot.environment_record
     if record is None or not newer:
         return
-    recorded = ledger.recorded
+    recorded = ledger.documents
     newer_commits = {recorded[name].source_commit for name in newer}
     # `record.ownership` lists the units that the last recorded run declared, so it lacks a removed script. But if the
     # run of version 2 died, the list is from before the removal, and any script may have been removed.
@@ -163,7 +163,7 @@ def _removed_scripts_with_records(
 def _still_declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> Iterator[tuple[str, FormerUnit]]:
     """Yield each former unit that the source commit still declares, with the name that it has there."""
     taken_names = _names_in_use(ledger)
-    oldest_first = without_recorded(former_units(ledger.snapshot), ledger.recorded)
+    oldest_first = without_recorded(former_units(ledger.snapshot), ledger.documents)
     # If several former units had one name, the newest gets it.
     for former in reversed(oldest_first):
         name = _name_in_source(prepared, former, taken_names)
@@ -179,7 +179,7 @@ def _still_declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks)
 def _names_in_use(ledger: Ledger) -> set[str]:
     """Return the names under which a restored record would overwrite another unit, a hold or a dead run's work."""
     names: set[str] = set()
-    for name, document in ledger.recorded.items():
+    for name, document in ledger.documents.items():
         has_been_created = bool(document.unit.uid)
         if has_been_created or ledger.is_held(name):
             names.add(name)

@@ -57,7 +57,7 @@ def load_ledger(
         renames = {}
     ledger = ledger_of(store, snapshot).with_new_names(renames)
     # During a run, `nyl hold` asks that run to record the hold. Keep the holds that a dead run did not record.
-    ledger.holds.update(snapshot.dead_holds)
+    ledger.receive_holds(snapshot.dead_holds)
     if not (runs or breaks):
         return ledger
 
@@ -67,7 +67,7 @@ def load_ledger(
     for run, ref in runs.items():
         superseded_units[run] = frozenset(map(to_new_names.name, _units_with_newer_result(store, snapshot, ref)))
     renamed_runs = {run: to_new_names.rename_run(ref) for run, ref in runs.items()}
-    ledger.takeover = take_over(ledger.snapshot, renamed_runs, breaks, superseded_units, now)
+    ledger = replace(ledger, takeover=take_over(ledger.snapshot, renamed_runs, breaks, superseded_units, now))
     import_without_keys(ledger, units)
     return ledger
 

@@ -38,7 +38,7 @@ class ApprovalSubject(Struct, frozen=True):
     """The ID of the incarnation to tear down, or None for an execution."""
     policy: ApprovalPolicy | None = None
     """The unit's `spec.approval`."""
-    replanned: str | None = None
+    unapproved_digest: str | None = None
     """Set once this run has planned a change other than the approved one. It is the new change's digest."""
     repaired: bool = False
     """Whether `nyl exec` changed the unit, so that the approval must include a digest."""
@@ -123,8 +123,8 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
 
     `need` is the reason that the subject requires an approval, such as `MANUAL_APPROVAL`, or None if it requires none.
     """
-    if subject.replanned is not None:
-        return plan_differs(subject.replanned)
+    if subject.unapproved_digest is not None:
+        return plan_differs(subject.unapproved_digest)
     if approval is None:
         return need
     # An approval with a digest limits the unit to that change, even if the unit requires no approval.

@@ -5,9 +5,9 @@ skipped the first commit, nyl's state still has the default policy, Teardown. Th
 newest declarations in the source history. There can be several, because each merged branch can have its own.
 
 1. `decide_policy` reduces their policies to one.
-2. `RecordedKinds.leaving_effect` combines that policy with what the unit's driver can do.
+2. `RecordedDrivers.leaving_effect` combines that policy with what the unit's driver can do.
 
-`RecordedKinds` also asks a unit's driver for its `RecoveryPolicy`. Otherwise, "policy" means the deletion policy.
+`RecordedDrivers` also asks a unit's driver for its `RecoveryPolicy`. Otherwise, "policy" means the deletion policy.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -61,7 +61,7 @@ def decide_policy(
     return None if policies_in_force else DeletionPolicy.TEARDOWN
 
 
-class RecordedKinds(Struct, frozen=True):
+class RecordedDrivers(Struct, frozen=True):
     """Looks up the drivers of the units in nyl's state, to find how each unit is removed or recovered."""
 
     driver_of: Callable[[UnitIdentity], Driver | None]
@@ -70,8 +70,8 @@ class RecordedKinds(Struct, frozen=True):
     """Unit's uid -> the policy that overrides its recorded one. A run adds the policies of newer declarations here."""
     warnings: list[Diagnostic] = field(default_factory=list)
     """The run adds a warning here for each unit that it retains although the declared policy is Teardown."""
-    always_retries: bool = False
-    """Whether every unit is safe to repeat (`RecoveryPolicy.CONVERGE`) regardless of its driver, as in a preview."""
+    is_preview: bool = False
+    """In a preview, every unit counts as safe to repeat (`RecoveryPolicy.CONVERGE`), regardless of its driver."""
 
     def with_policy(self, document: DesiredUnit, policy: DeletionPolicy | None = None) -> DesiredUnit:
         """Return the document with its deletion policy set to `policy`, or by default to its entry in `policies`."""
@@ -117,13 +117,13 @@ class RecordedKinds(Struct, frozen=True):
         driver = self._driver(document)
         if Capability.TEARDOWN not in driver.capabilities(document.resolved_spec):
             return RecoveryPolicy.MANUAL
-        if self.always_retries:
+        if self.is_preview:
             return RecoveryPolicy.CONVERGE
         return cast(TearsDown, driver).teardown_recovery(document.resolved_spec)
 
     def recovery(self, document: DesiredUnit) -> RecoveryPolicy:
         """Return the recovery policy for an uncertain execution. Raises NYL-KIND-UNKNOWN."""
-        if self.always_retries:
+        if self.is_preview:
             return RecoveryPolicy.CONVERGE
         return self._driver(document).recovery(document.resolved_spec)
 

@@ -21,10 +21,12 @@ _T = TypeVar("_T")
 def written_documents(ledger: Ledger) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
     """Return the desired and the observed documents that differ from the snapshot. None marks a deleted document."""
     snapshot = ledger.snapshot
-    deleted = (name for name in ledger.dropped if name in snapshot.desired and name not in ledger.desired)
+    deleted = (name for name in ledger.dropped if name in snapshot.desired and name not in ledger.changed_documents)
     desired: dict[str, DesiredUnit | None] = dict.fromkeys(deleted)
     # A desired document lists unsuccessful executions (attempts). If the unit has since succeeded, they are dropped.
-    latest = {name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.desired.items()}
+    latest = {
+        name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.changed_documents.items()
+    }
     desired |= {name: doc for name, doc in latest.items() if snapshot.desired.get(name) != doc}
 
     observed: dict[str, ObservedUnit | None] = {name: None for name in ledger.dropped if name in snapshot.observed}
@@ -89,7 +91,7 @@ def imported_hotfix_units(ledger: Ledger) -> tuple[str, ...]:
     snapshot = ledger.snapshot
     units = set(snapshot.environment_record.hotfix_units if snapshot.environment_record else ())
     if override := snapshot.override:
-        units.update(name for name, each in ledger.recorded.items() if each.source_commit == override.source_commit)
+        units.update(name for name, each in ledger.documents.items() if each.source_commit == override.source_commit)
     return tuple(sorted(units))
 
 

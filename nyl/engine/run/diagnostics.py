@@ -137,7 +137,7 @@ def _restored_unit_warnings(finished: FinishedRun) -> Iterator[Diagnostic]:
     """Say how to end the holds of the units that now run their restored version."""
     ledger = finished.ledger
     results = {name: result.observed for name, result in ledger.results.items()}
-    after_run = replace(ledger.snapshot, desired=ledger.recorded, observed={**ledger.snapshot.observed, **results})
+    after_run = replace(ledger.snapshot, desired=ledger.documents, observed={**ledger.snapshot.observed, **results})
     for unit in sorted(ledger.restoring):
         hold = rollback_hold(after_run, unit)
         if hold is not None and hold.is_finished:

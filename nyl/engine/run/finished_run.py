@@ -28,7 +28,7 @@ from nyl.engine.removal.leaving_reports import find_leaving, recorded_before
 from nyl.engine.removal.teardown_reports import dead_run_rows, run_rows
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.declarations import RecordedKinds
+from nyl.engine.rules.declarations import RecordedDrivers
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.ledger_changes import consumed_refs
 from nyl.engine.rules.lifecycle import Kind
@@ -52,7 +52,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
     """Which units started, how they ended, and what stopped the run."""
     only: frozenset[str] | None
     """The units selected with --unit, or None without that option."""
-    kinds: RecordedKinds
+    kinds: RecordedDrivers
     """Finds the drivers of recorded units, which the source commit may no longer declare."""
     deletions: Deletions
     """The teardowns and other results of the units that leave."""

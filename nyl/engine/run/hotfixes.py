@@ -49,7 +49,7 @@ def find_hotfixes(
     remembered = _current_names(ledger, record.hotfix_units if record else ())
     if (override is None and not remembered) or prepared.environment.allow_unprotected_source:
         return Hotfixes()
-    started = {name: each for name, each in ledger.recorded.items() if may_exist(each, ledger.observed_of(name))}
+    started = {name: each for name, each in ledger.documents.items() if may_exist(each, ledger.observed_of(name))}
     commits = {name: document.source_commit for name, document in started.items()}
     if prepared.source.override is not None:  # A person has chosen this commit with --source.
         return Hotfixes(protected={name: commits[name] for name in remembered & commits.keys()})
@@ -70,7 +70,7 @@ def find_hotfixes(
 
     outcomes: dict[tuple[str, str], UnitOutcomes] = {}
     for name in unmerged.keys() - left_out:
-        names = (name, *reversed(former_names(ledger.recorded[name])))
+        names = (name, *reversed(former_names(ledger.documents[name])))
         outcomes[unmerged[name], name] = comparison.outcomes(names, unmerged[name])
     # The ownership set is that of the override's commit.
     new_units = (work & prepared.units.keys()) - left_out - _current_names(ledger, record.ownership if record else ())

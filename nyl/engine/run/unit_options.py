@@ -11,7 +11,7 @@ from nyl.engine.model.selectors import check_unit_names, units_by_environment
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.rules.approvals import Approvals
-from nyl.engine.rules.declarations import RecordedKinds
+from nyl.engine.rules.declarations import RecordedDrivers
 from nyl.engine.run.survey import survey_environment
 from nyl.state.model.documents import DesiredUnit
 
@@ -57,7 +57,7 @@ def _check(
     check_unit_names(name, named | allowed, known)
     if request.deletions.only:
         check_leaving(name, approvals, leaving)
-    kinds = RecordedKinds(invocation.workspace.recorded_driver)
+    kinds = RecordedDrivers(invocation.workspace.recorded_driver)
 
     def reports_digest(unit: str) -> bool:
         if unit in leaving:

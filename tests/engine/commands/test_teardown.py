@@ -16,7 +16,7 @@ from nyl.engine.model.events import Event, Step
 from nyl.engine.model.requests import ApprovalChoice, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.prepare.states import States
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.ledger import Edits, Ledger
 from nyl.engine.rules.requested_teardowns import TeardownOptions
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState, Work
@@ -48,14 +48,14 @@ def conclude(estate: Estate, *names: str, outcome: Any = REMOVED, ledger: Ledger
     """Request the teardown of some units, and end each one that may start with `outcome`."""
     work = work_of(estate)
     ledger = ledger or estate.ledger()
-    work.record_requests(ledger, ledger.recorded.keys() & names, TeardownOptions(REQUEST))
+    work.record_requests(ledger, ledger.documents.keys() & names, TeardownOptions(REQUEST))
     teardowns = work.agenda(ledger, frozenset(names))
     run = RunOutcome()
     for name in reversed(teardowns.ready(())):
         run.dispatched.append(name)
         run.ended[name] = Ended(teardowns.begin(name), outcome, NOW, NOW, 0)
-        ledger.desired[name] = run.ended[name].started.document
-        ledger.results[name] = teardowns.checkpoint(run.ended[name])
+        ledger.apply(Edits({name: run.ended[name].started.document}))
+        ledger.apply(Edits(results={name: teardowns.checkpoint(run.ended[name])}))
     return TeardownConclusion(FACTS, ledger, run, work.deletions(ledger, run), frozenset(names), REQUEST)
 
 
@@ -86,7 +86,9 @@ def test_the_request_on_a_held_unit_is_recorded_and_succeeds() -> None:
 @pytest.mark.parametrize("holds", [{}, {"b": HOLD}])
 def test_the_summary_lists_the_holds_that_arrived(holds: Any) -> None:
     estate = deployed(removable("a"), removable("b"))
-    details = conclude(estate, "a", ledger=replace(estate.ledger(), holds=holds)).section(landed(), ()).details
+    ledger = estate.ledger()
+    ledger.receive_holds(holds)
+    details = conclude(estate, "a", ledger=ledger).section(landed(), ()).details
     assert (details.get("held"), "teardownRequested" in details) == (list(holds) or None, False)
 
 

@@ -48,7 +48,7 @@ class Dev:
         self.states = MemoryStates(workspace, **others)
         self.guard = ClaimGuard(self.states, RecordedUnits(workspace, "dev", workspace.repository))
         self.ledger = Ledger(state_of("dev", *recorded, runs=runs or {}), lambda *_: {})
-        self.ledger.takeover = take_over(self.ledger.snapshot, runs or {}, (), {}, NOW)
+        self.ledger = replace(self.ledger, takeover=take_over(self.ledger.snapshot, runs or {}, (), {}, NOW))
         self.asked = []
         self._source = source
 
@@ -156,7 +156,7 @@ def test_a_torn_down_unit_frees_its_claim_within_the_run(commits):
 
 def test_an_imported_run_no_longer_counts_twice(commits):
     run = Dev(commits, {"db": X}, runs=killed(applied("old", X)) | {"other": killed(applied("web", Y))[EARLIER]})
-    run.ledger.takeover = take_over(run.ledger.snapshot, killed(applied("web", Y)), (), {}, NOW)
+    run.ledger = replace(run.ledger, takeover=take_over(run.ledger.snapshot, killed(applied("web", Y)), (), {}, NOW))
     assert run.execute("db").error is None
 
 
@@ -374,13 +374,13 @@ def test_a_teardown_first_reads_the_state_of_each_new_unit_once(commits, address
 )
 def test_no_new_unit_is_read_if_that_cannot_stop_the_teardown(commits, new, fields, asked):
     run = Dev(commits, {"db": new}, old_tofu(commits, **fields), applied("seed", X, deletion=OMISSION))
-    run.guard.read_claims_of_new_units(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    run.guard.read_claims_of_new_units(run.ledger.documents.values(), run.ledger, run.commit, run.finding({}))
     assert run.asked == asked
 
 
 def test_new_units_are_read_for_a_unit_whose_claims_are_unknown(commits):
     run = Dev(commits, {"db": TOFU_B}, applied("old", {"source": {"path": "a"}}, deletion=OMISSION))
-    run.guard.read_claims_of_new_units(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    run.guard.read_claims_of_new_units(run.ledger.documents.values(), run.ledger, run.commit, run.finding({}))
     assert run.asked == ["dev/db"]
 
 
@@ -493,7 +493,7 @@ def test_a_unit_without_an_incarnation_in_another_environment_owns_nothing(commi
 def test_a_unit_whose_driver_is_missing_claims_nothing(commits):
     document, known = applied("old", {}, deletion=OMISSION)
     run = Dev(commits, {"db": TOFU_B}, (with_identity(document, kind="Uninstalled"), known))
-    run.guard.read_claims_of_new_units(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    run.guard.read_claims_of_new_units(run.ledger.documents.values(), run.ledger, run.commit, run.finding({}))
     assert (run.execute("db").error, run.asked) == (None, [])
 
 

@@ -17,7 +17,7 @@ from nyl.engine.removal.removal_checks import check_removals
 from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.removal.requested_checks import commits_for_exclusions, record_protected_units
 from nyl.engine.resolution.forks import Forks
-from nyl.engine.rules.declarations import RecordedKinds
+from nyl.engine.rules.declarations import RecordedDrivers
 from nyl.engine.rules.ledger import Ledger
 from nyl.project.resources import EnvironmentSource
 from nyl.project.templating.units import Rendering
@@ -387,7 +387,7 @@ PROMOTED = {"promotion_path": "path"}
 def test_tearing_down_an_environment_obeys_a_retain_in_any_current_commit(
     branches: Branches, setting: Mapping[str, Any], expected: DeletionPolicy | None
 ) -> None:
-    kinds = RecordedKinds(lambda _: COMMAND)
+    kinds = RecordedDrivers(lambda _: COMMAND)
     record_protected_units(*branches.setting(**setting), kinds)
     assert kinds.policies.get("uid-db") == expected
 
@@ -403,7 +403,7 @@ def test_tearing_down_an_environment_obeys_a_retain_in_any_current_commit(
 def test_the_source_option_selects_the_policies_of_one_commit(
     branches: Branches, source: Mapping[str, Any], override: str, expected: DeletionPolicy
 ) -> None:
-    kinds = RecordedKinds(lambda _: COMMAND)
+    kinds = RecordedDrivers(lambda _: COMMAND)
     record_protected_units(*branches.setting("base", **source), kinds, branches.commits[override])
     assert kinds.policies == {"uid-db": expected}
 
@@ -415,7 +415,7 @@ def test_only_a_spared_unit_gets_a_retain_from_another_branch(
     where, dev, _ = branches.setting("base", commit="base")
     base = branches.commits["base"]
     document = recorded(base, lifecycle=LifecycleState.RETAINED, spared_since=base) if is_spared else recorded(base)
-    kinds = RecordedKinds(lambda _: COMMAND)
+    kinds = RecordedDrivers(lambda _: COMMAND)
     record_protected_units(where, dev, ledger_of(document, None), kinds)
     assert kinds.policies == {"uid-db": expected}
 
@@ -423,14 +423,14 @@ def test_only_a_spared_unit_gets_a_retain_from_another_branch(
 def test_a_spared_unit_is_torn_down_with_its_environment_if_no_branch_retains_it(alone: World) -> None:
     (first,) = commit(alone, DB)
     ledger = ledger_of(recorded(first, lifecycle=LifecycleState.RETAINED, spared_since=first), first)
-    kinds = RecordedKinds(lambda _: COMMAND)
+    kinds = RecordedDrivers(lambda _: COMMAND)
     record_protected_units(workspace(alone), DEV, ledger, kinds)
     assert kinds.policies == {"uid-db": TEARDOWN}
 
 
 def test_an_unreachable_remote_stops_the_teardown_of_an_environment(offline: World) -> None:
     (first,) = commit(offline, DB)
-    kinds = RecordedKinds(lambda _: COMMAND)
+    kinds = RecordedDrivers(lambda _: COMMAND)
     ledger = ledger_of(recorded(first), first)
     refusal(lambda: record_protected_units(workspace(offline), DEV, ledger, kinds), Code.REMOTE_UNAVAILABLE)
 
@@ -444,7 +444,7 @@ def test_an_unreachable_remote_stops_the_teardown_of_an_environment(offline: Wor
 )
 def test_the_remote_is_not_needed_if_no_policy_can_keep_a_unit(offline: World, document: DesiredUnit) -> None:
     (first,) = commit(offline, DB)
-    kinds = RecordedKinds(lambda _: COMMAND)
+    kinds = RecordedDrivers(lambda _: COMMAND)
     record_protected_units(workspace(offline), DEV, ledger_of(document, first), kinds)
     assert kinds.policies == {}
 
@@ -454,7 +454,7 @@ def test_tearing_down_a_target_fetches_nothing_if_no_commit_was_deployed(offline
     (first,) = commit(offline, KEPT)
     staging = replace(DEV, source=EnvironmentSource(**PROMOTED))
     ledger = ledger_of(recorded(first), None, promotions={"path": Promoted(first)} if is_promoted else {})
-    kinds = RecordedKinds(lambda _: COMMAND)
+    kinds = RecordedDrivers(lambda _: COMMAND)
     record_protected_units(workspace(offline), staging, ledger, kinds)
     assert kinds.policies == {"uid-db": RETAIN}
 
@@ -465,7 +465,7 @@ def test_only_an_allowed_source_removes_a_recorded_retain(
 ) -> None:
     where, dev, _ = branches.setting("fix", unprotected=is_unprotected)
     document = with_spec(recorded(branches.commits["main"]), deletionPolicy="Retain")
-    kinds = RecordedKinds(lambda _: COMMAND)
+    kinds = RecordedDrivers(lambda _: COMMAND)
     record_protected_units(where, dev, ledger_of(document, None), kinds)
     assert kinds.policies == {"uid-db": expected}
 
@@ -531,7 +531,7 @@ def fork(tmp_path_factory: pytest.TempPathFactory) -> Fork:
 
 
 def spared_since(ledger: Ledger) -> str | None:
-    return ledger.recorded["db"].spared_since
+    return ledger.documents["db"].spared_since
 
 
 @pytest.mark.parametrize("has_record", [False, True])
@@ -548,7 +548,7 @@ def test_a_unit_without_a_teardown_is_spared_without_a_warning(fork: Fork) -> No
 def test_a_hotfix_does_not_spare_a_unit_that_it_declares(fork: Fork) -> None:
     ledger = ledger_of(recorded(fork.added), fork.added)
     declared = builders.check(builders.unit("db"))
-    assert (fork.check(ledger, fork.hotfix, **declared), ledger.desired) == (0, {})
+    assert (fork.check(ledger, fork.hotfix, **declared), ledger.changed_documents) == (0, {})
 
 
 def test_a_unit_that_another_kind_replaces_gets_no_warning_that_it_is_kept(fork: Fork) -> None:
@@ -559,7 +559,7 @@ def test_a_unit_that_another_kind_replaces_gets_no_warning_that_it_is_kept(fork:
 
 def test_no_unit_is_spared_without_the_branch_history(fork: Fork) -> None:
     ledger = ledger_of(recorded(fork.added), fork.added)
-    assert (fork.check(ledger, fork.hotfix, spares=False), ledger.desired) == (0, {})
+    assert (fork.check(ledger, fork.hotfix, spares=False), ledger.changed_documents) == (0, {})
 
 
 def test_a_hotfix_does_not_spare_a_unit_that_is_held_retained_or_never_ran(fork: Fork) -> None:
@@ -568,12 +568,12 @@ def test_a_hotfix_does_not_spare_a_unit_that_is_held_retained_or_never_ran(fork:
     retained = ledger_of(with_spec(document, deletionPolicy="Retain"), fork.added)
     never_ran = ledger_of(replace(document, attempts=Attempts()), fork.added, observed())
     for ledger in (held, retained, never_ran):
-        assert (fork.check(ledger, fork.hotfix), ledger.desired) == (0, {})
+        assert (fork.check(ledger, fork.hotfix), ledger.changed_documents) == (0, {})
 
 
 def test_a_hotfix_does_not_spare_a_unit_whose_teardown_was_requested(fork: Fork) -> None:
     ledger = ledger_of(recorded(fork.added, lifecycle=LifecycleState.DELETING, deletion=REQUESTED), fork.added)
-    assert (fork.check(ledger, fork.hotfix), ledger.desired) == (0, {})
+    assert (fork.check(ledger, fork.hotfix), ledger.changed_documents) == (0, {})
 
 
 def test_an_owned_unit_is_spared_since_the_deployed_commit_and_a_deleting_one_since_its_own(fork: Fork) -> None:
@@ -586,12 +586,14 @@ def test_an_owned_unit_is_spared_since_the_deployed_commit_and_a_deleting_one_si
 
 def test_a_run_at_the_deployed_commit_does_not_reconsider_a_pending_deletion(fork: Fork) -> None:
     ledger = ledger_of(recorded(fork.added, lifecycle=LifecycleState.DELETING, deletion=OMISSION), fork.hotfix)
-    assert (fork.check(ledger, fork.hotfix), ledger.desired) == (0, {})
+    assert (fork.check(ledger, fork.hotfix), ledger.changed_documents) == (0, {})
 
 
 def test_a_run_at_the_deployed_commit_spares_a_unit_that_its_record_lacks(fork: Fork) -> None:
     ledger = ledger_of(recorded(fork.added), None)
-    ledger.snapshot = replace(ledger.snapshot, environment_record=EnvironmentRecord("dev", fork.hotfix, (), {}))
+    ledger = replace(
+        ledger, snapshot=replace(ledger.snapshot, environment_record=EnvironmentRecord("dev", fork.hotfix, (), {}))
+    )
     assert (fork.check(ledger, fork.hotfix), spared_since(ledger)) == (1, fork.added)
 
 
@@ -613,7 +615,7 @@ def test_a_rollback_spares_only_a_forward_only_unit(fork: Fork, is_forward_only:
 def test_a_spared_unit_leaves_once_a_commit_removes_it(fork: Fork, source: str, spares: bool, lifecycle: str) -> None:
     ledger = ledger_of(recorded(fork.added, lifecycle=LifecycleState.RETAINED, spared_since=fork.added), fork.hotfix)
     assert fork.check(ledger, getattr(fork, source), spares=spares) == 0
-    assert ledger.recorded["db"].lifecycle is lifecycle
+    assert ledger.documents["db"].lifecycle is lifecycle
 
 
 @table(

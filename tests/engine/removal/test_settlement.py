@@ -22,7 +22,7 @@ from nyl.engine.removal.leaving import (
 from nyl.engine.removal.leaving_reports import recorded_before
 from nyl.engine.removal.teardown_record import remaining_resources
 from nyl.engine.removal.teardown_results import driver_options, reclassify_failed_plan, teardown_checkpoint
-from nyl.engine.rules.declarations import RecordedKinds
+from nyl.engine.rules.declarations import RecordedDrivers
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.lifecycle import LifecycleChange
 from nyl.engine.rules.requested_teardowns import TeardownOptions
@@ -97,14 +97,17 @@ def test_an_incarnation_is_on_its_way_out_from_its_deletion_on_held_or_not(
     assert is_marked_for_deletion(document, {document.unit.name: owned} if owned else {}) is outside
 
 
-KINDS = RecordedKinds(lambda _: COMMAND)
+KINDS = RecordedDrivers(lambda _: COMMAND)
 REMOVABLE = with_spec(ACTIVE, teardown=["./down.sh"])
 APPLIED = observed(receipt=receipt())
 DECOMMISSION = replace(OMISSION, reason=DeletionReason.DECOMMISSION)
 
 
 def ledger_of(*documents, **fields):
-    return Ledger(snapshot(*((each, observed(each.unit.name, receipt())) for each in documents)), dict, **fields)
+    look_alikes = fields.pop("look_alikes", {})
+    ledger = Ledger(snapshot(*((each, observed(each.unit.name, receipt())) for each in documents)), dict, **fields)
+    ledger.note_look_alikes(look_alikes)
+    return ledger
 
 
 @table(
@@ -114,7 +117,7 @@ def ledger_of(*documents, **fields):
 def test_a_leaving_unit_records_the_unit_that_shares_its_resources(similar, successor):
     ledger = ledger_of(REMOVABLE, look_alikes={"db": similar})
     mark_leaving_units(ledger, {}, KINDS, deletes=True)
-    assert ledger.desired["db"].deletion.successor == successor
+    assert ledger.changed_documents["db"].deletion.successor == successor
 
 
 @table(
@@ -148,7 +151,9 @@ def test_a_leaving_unit_without_an_incarnation_is_dropped():
 )
 def test_only_a_leaving_unit_takes_a_newer_deletion_policy(document, owned, policy):
     ledger = ledger_of(document)
-    mark_leaving_units(ledger, owned, RecordedKinds(lambda _: COMMAND, {"uid-db": DeletionPolicy.RETAIN}), deletes=True)
+    mark_leaving_units(
+        ledger, owned, RecordedDrivers(lambda _: COMMAND, {"uid-db": DeletionPolicy.RETAIN}), deletes=True
+    )
     assert ledger.desired_of("db").resolved_spec.get("deletionPolicy") == policy
 
 

@@ -8,7 +8,7 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.removal.rename_warnings import is_guess
 from nyl.engine.removal.twins import TwinSearch, record_twins, surviving_twins
-from nyl.engine.rules.declarations import RecordedKinds
+from nyl.engine.rules.declarations import RecordedDrivers
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.takeover import Takeover
 from nyl.project.units import DeletionPolicy
@@ -46,7 +46,7 @@ def commits(tmp_path_factory):
 def test_a_twin_survives_a_decommission_unless_it_is_torn_down_too(commits, twin, recorded, survives):
     state = snapshot(*((document, observed(document.unit.name, receipt())) for document in recorded))
     ledger = Ledger(state, stored_artifact=lambda *_: {})
-    search = TwinSearch(commits.checkout(commits.of({})), ledger, RecordedKinds(lambda _unit: None), S)
+    search = TwinSearch(commits.checkout(commits.of({})), ledger, RecordedDrivers(lambda _unit: None), S)
     assert search.survives_teardown_all(twin) is survives
 
 
@@ -111,7 +111,7 @@ ELSEWHERE = script(command=["./other.sh"], workingDir="web")
 def test_a_script_whose_teardown_has_become_equal_is_a_twin(commits, before, source, twin):
     ledger = ledger_of(commits, [OLD], before)
     assert look_alikes(commits, ledger, source).get("old") == twin
-    assert {name: each.twin for name, each in ledger.desired.items()} == ({"old": twin} if twin else {})
+    assert {name: each.twin for name, each in ledger.changed_documents.items()} == ({"old": twin} if twin else {})
 
 
 @table(
@@ -144,7 +144,7 @@ def test_a_script_that_entered_after_a_killed_first_run_is_a_twin(commits):
     ledger = ledger_of(commits, [OLD], None)
     killed = run_ref()
     record = replace(killed.record, source_commit=commits.of(ONLY_OLD))
-    ledger.takeover = Takeover(runs={EARLIER: replace(killed, record=record)})
+    ledger = replace(ledger, takeover=Takeover(runs={EARLIER: replace(killed, record=record)}))
     assert look_alikes(commits, ledger, {"new": ELSEWHERE}) == {"old": "new"}
 
 
@@ -241,14 +241,14 @@ def test_a_decommission_spares_a_script_whose_twin_survives(commits, twin, spare
     commit = commits.of({"web": twin})
     ledger = ledger_of(commits, [applied("old", DOWN, ID), applied("web", twin, ID)], {**ONLY_OLD, "web": twin})
     where = commits.checkout(commit)
-    assert surviving_twins(where, ledger, RecordedKinds(where.recorded_driver), [commit]).keys() == spared
+    assert surviving_twins(where, ledger, RecordedDrivers(where.recorded_driver), [commit]).keys() == spared
 
 
 def test_a_decommission_finds_no_twin_of_a_script_that_is_still_declared(commits):
     commit = commits.of({**ONLY_OLD, "prod/new": OTHER})
     where = commits.checkout(commit)
     ledger = ledger_of(commits, [OLD], ONLY_OLD)
-    assert surviving_twins(where, ledger, RecordedKinds(where.recorded_driver), [commit]) == {}
+    assert surviving_twins(where, ledger, RecordedDrivers(where.recorded_driver), [commit]) == {}
 
 
 NET = tofu("net")

@@ -8,6 +8,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.resolution.producers import ProducerReceipt
+from nyl.engine.rules.ledger import Edits
 from nyl.engine.rules.permissions import Consent
 from nyl.project.units import UnitAddress
 from nyl.state.model.coordination import Checkpoint
@@ -204,7 +205,7 @@ def test_a_held_unit_whose_producer_is_not_current_stays_readable() -> None:
 def test_a_hold_that_was_sent_to_the_run_counts_as_one_that_is_recorded() -> None:
     estate = chain()
     ledger = estate.ledger()
-    ledger.holds["db"] = HOLD
+    ledger.receive_holds({"db": HOLD})
     assert estate.resolver(ledger).resolutions["db"].status.value == "held"
 
 
@@ -256,7 +257,7 @@ def test_an_approval_is_of_the_key_that_the_unit_has_at_first() -> None:
     moved = estate.state.observed["db"]
     assert moved.receipt is not None
     again = replace(moved, receipt=replace(moved.receipt, outputs={"host": "another"}))
-    resolver.ledger.results["db"] = Checkpoint(again)
+    resolver.ledger.apply(Edits(results={"db": Checkpoint(again)}))
     resolver.renew(["db"])
     assert resolver.resolutions["web"].key != key
     assert resolver.awaiting(None) == ["web"]

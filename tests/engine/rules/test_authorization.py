@@ -36,7 +36,7 @@ ANOTHER = Consent(OTHER_KEY)
         (replace(UNIT, policy=REVIEWED), GIVEN, NEED, "must include the digest"),
         (replace(UNIT, policy=REVIEWED), None, NEED, NEED),
         (replace(UNIT, policy=REVIEWED), replace(GIVEN, digest=DIGEST), NEED, ""),
-        (replace(UNIT, replanned=DIGEST), replace(GIVEN, digest=KEY), NEED, f"new digest is {DIGEST}"),
+        (replace(UNIT, unapproved_digest=DIGEST), replace(GIVEN, digest=KEY), NEED, f"new digest is {DIGEST}"),
         (UNIT, replace(ANOTHER, covers_any_key=True), NEED, ""),
         (UNIT, ANOTHER, NEED, NEED),
         (ApprovalSubject(KEY, repaired=True), GIVEN, NEED, NEED),
@@ -66,7 +66,7 @@ def test_the_blockers_of_an_execution_or_teardown(
         (UNIT, GIVEN, True),
         (UNIT, ANOTHER, False),
         (ApprovalSubject(KEY), GIVEN, True),
-        (replace(UNIT, replanned=DIGEST), GIVEN, False),
+        (replace(UNIT, unapproved_digest=DIGEST), GIVEN, False),
     ],
 )
 def test_only_an_approval_of_just_this_is_recorded(

@@ -5,7 +5,7 @@ import pytest
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, decide_policy, spared_since
+from nyl.engine.rules.declarations import RecordedDrivers, can_change_policy, decide_policy, spared_since
 from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.lineage import Declaration, find_lineage, selected_declaration
 from nyl.project.units import DeletionPolicy
@@ -134,7 +134,7 @@ def test_retain_applies_until_a_commit_that_had_it_removes_it(newest, recorded, 
     assert decide_policy(newest, [("recorded", recorded)], lambda *_: inherited) is policy
 
 
-KINDS = RecordedKinds(lambda unit: COMMAND if unit.kind == "Command" else None)
+KINDS = RecordedDrivers(lambda unit: COMMAND if unit.kind == "Command" else None)
 SCRIPT = with_spec(desired(), teardown=["drop"])
 RETAINS = with_spec(SCRIPT, deletionPolicy="Retain")
 UNINSTALLED = with_identity(desired(), kind="Unknown")
@@ -231,6 +231,6 @@ def test_a_spared_unit_follows_the_source_until_it_is_retained_or_torn_down(docu
 
 @pytest.mark.parametrize(("retries", "policy"), [(False, RecoveryPolicy.MANUAL), (True, RecoveryPolicy.CONVERGE)])
 def test_only_a_preview_repeats_a_script_that_is_not_idempotent(retries, policy):
-    kinds = RecordedKinds(lambda _unit: COMMAND, always_retries=retries)
+    kinds = RecordedDrivers(lambda _unit: COMMAND, is_preview=retries)
     document = desired(resolved_spec={"command": ["up"], "teardown": {"command": ["down"]}})
     assert (kinds.recovery(document), kinds.teardown_recovery(document)) == (policy, policy)

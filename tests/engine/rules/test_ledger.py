@@ -3,7 +3,7 @@
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import with_attempts, without_start
 from nyl.engine.rules.holds import DeclaredKinds, apply_hold
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.ledger import Edits, Ledger
 from nyl.engine.rules.ledger_changes import written_documents
 from nyl.state.model.documents import Data, LifecycleState, Provenance
 from nyl.state.model.snapshot import StateSnapshot
@@ -38,7 +38,7 @@ def ledger() -> Ledger:
 def test_results_of_the_run_come_before_what_was_read() -> None:
     known = ledger()
     assert (known.desired_of("db"), known.observed_of("db")) == (desired(), STORED)
-    known.desired["db"], known.results["db"] = desired(key=OTHER_KEY), checkpoint(FRESH)
+    known.apply(Edits({"db": desired(key=OTHER_KEY)}, {"db": checkpoint(FRESH)}))
     assert (known.desired_of("db"), known.observed_of("db")) == (desired(key=OTHER_KEY), FRESH)
     assert known.snapshot.observed["db"] == STORED
 
@@ -52,14 +52,14 @@ def test_of_an_unknown_unit_nothing_is_known() -> None:
 def test_provenance_is_the_state_that_was_read_or_else_this_run() -> None:
     known = ledger()
     assert known.provenance_of("db") == Provenance("db", "uid-db", KEY, observed_commit=OBSERVED)
-    known.results["db"] = checkpoint(FRESH)
+    known.apply(Edits(results={"db": checkpoint(FRESH)}))
     assert known.provenance_of("db") == Provenance("db", "uid-db", OTHER_KEY, run=RUN)
 
 
 def test_an_artifact_of_this_run_comes_before_the_stored_one() -> None:
     known = ledger()
     assert known.artifact("db", "plan") == {"of": "db", "name": "plan", "at": OBSERVED}
-    known.results["db"] = checkpoint(FRESH, plan={"new": 1})
+    known.apply(Edits(results={"db": checkpoint(FRESH, plan={"new": 1})}))
     assert known.artifact("db", "plan") == {"new": 1}
 
 
@@ -75,7 +75,9 @@ def test_an_artifact_of_this_run_comes_before_the_stored_one() -> None:
     },
 )
 def test_a_hold_applies_whether_it_was_recorded_or_sent(document, fields, held):
-    assert Ledger(snapshot((document, STORED)), stored, **fields).is_held("db") is held
+    known = Ledger(snapshot((document, STORED)), stored, renames=fields.get("renames", {}))
+    known.receive_holds(fields.get("holds", {}))
+    assert known.is_held("db") is held
 
 
 @table("replaced, held", {"held": (apply_hold(desired(), HOLD), True), "active": (desired(), False)})
@@ -111,7 +113,8 @@ def test_an_attempt_under_the_new_name_outdates_a_renamed_units_receipt(replaced
     },
 )
 def test_a_removed_unit_keeps_only_a_held_document_without_an_incarnation(document, holds, is_held):
-    known = Ledger(snapshot((document, STORED)), stored, holds=holds)
+    known = Ledger(snapshot((document, STORED)), stored)
+    known.receive_holds(holds)
     known.finish_removal("db")
     known.write_holds(DeclaredKinds(S, {}))
     wanted, seen = written_documents(known)
@@ -121,7 +124,8 @@ def test_a_removed_unit_keeps_only_a_held_document_without_an_incarnation(docume
 
 
 def test_a_hold_for_an_unrecorded_unit_prevents_its_creation():
-    known = Ledger(snapshot(), stored, holds={"db": HOLD})
+    known = Ledger(snapshot(), stored)
+    known.receive_holds({"db": HOLD})
     known.write_holds(DeclaredKinds(S, {}))
     assert known.desired_of("db").lifecycle is LifecycleState.HELD
 
@@ -130,22 +134,23 @@ def test_clearing_a_condition_keeps_the_newest_receipt():
     known = Ledger(snapshot((desired(), replace(STORED, condition=failed()))), stored)
     known.clear_condition("db")
     assert known.observed_of("db") == STORED
-    known.results["db"] = checkpoint(replace(FRESH, condition=failed()))
+    known.apply(Edits(results={"db": checkpoint(replace(FRESH, condition=failed()))}))
     known.clear_condition("db")
     assert known.observed_of("db") == FRESH
 
 
 def test_a_withdrawn_teardown_request_restores_the_earlier_document():
     known, changed = ledger(), desired("web", OTHER_KEY)
-    known.desired |= {"db": deleting(), "web": deleting(name="web")}
-    known.take_back(["db", "web"], {"web": changed})
-    assert known.recorded == {"db": desired(), "web": changed}
+    known.apply(Edits({"db": deleting(), "web": deleting(name="web")}))
+    known.reset_document("db", None)
+    known.reset_document("web", changed)
+    assert known.documents == {"db": desired(), "web": changed}
 
 
 def test_only_documents_that_differ_are_written() -> None:
     known = ledger()
-    known.desired |= {"db": desired(), "web": desired("web")}
-    known.results["web"] = checkpoint(observed("web", receipt()))
+    known.apply(Edits({"db": desired(), "web": desired("web")}))
+    known.apply(Edits(results={"web": checkpoint(observed("web", receipt()))}))
     wanted, seen = written_documents(known)
     assert (set(wanted), set(seen)) == ({"web"}, {"web"})
 

@@ -38,7 +38,7 @@ FORCED = RunRules(only=frozenset({"db"}), reapplied=frozenset({"db"}), reason="r
 MANUAL = replace(PLAIN, decision=READY, keyed=False, policy=ApprovalPolicy())
 STRICT = replace(MANUAL, policy=ApprovalPolicy(ApprovalBinding.PLAN, require_digest=True))
 CHANGED = replace(PLAIN, decision=READY, keyed=False)
-AUTOMATIC = replace(CHANGED, replanned=DIGEST)
+AUTOMATIC = replace(CHANGED, unapproved_digest=DIGEST)
 WHEN_DESTRUCTIVE = replace(CHANGED, policy=ApprovalPolicy(destructive_only=True))
 OFFLINE = RunRules(local=True, may_undo_deployments=True)
 UNREVIEWED = replace(CHANGED, review=ReviewDecision("not in the plan"))
@@ -130,7 +130,13 @@ CASES: list[tuple[str, Candidate, RunRules, DecisionStatus, str]] = [
     ("digest required", STRICT, RunRules(), AWAITING, "it needs an approval"),
     ("digest required, none named", STRICT, APPROVED, AWAITING, "must include the digest"),
     ("digest required and named", STRICT, REVIEWED, DecisionStatus.READY, "no receipt"),
-    ("change found to be another", replace(STRICT, replanned=DIGEST), REVIEWED, AWAITING, f"new digest is {DIGEST}"),
+    (
+        "change found to be another",
+        replace(STRICT, unapproved_digest=DIGEST),
+        REVIEWED,
+        AWAITING,
+        f"new digest is {DIGEST}",
+    ),
     ("automatic, one change approved", CHANGED, REVIEWED, DecisionStatus.READY, "no receipt"),
     ("automatic, change found to be another", AUTOMATIC, REVIEWED, AWAITING, f"new digest is {DIGEST}"),
     (

@@ -237,7 +237,7 @@ def test_while_it_waits_consumers_read_the_receipt_if_that_is_current() -> None:
 
 
 def test_a_change_that_is_another_by_now_waits_with_its_digest() -> None:
-    decision = permit(replace(CURRENT, replanned=OTHER_KEY), REVIEWED)
+    decision = permit(replace(CURRENT, unapproved_digest=OTHER_KEY), REVIEWED)
     assert decision.status is DecisionStatus.AWAITING_APPROVAL
     assert f"new digest is {OTHER_KEY}" in decision.reason
 

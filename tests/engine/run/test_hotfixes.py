@@ -28,7 +28,7 @@ def find(commit="hotfix", override=OVERRIDE, source=None, work=("db",), declared
     )
     ledger = SimpleNamespace(
         snapshot=SimpleNamespace(environment_record=record),
-        recorded={"db": desired(source_commit=commit, attempts=facts.get("attempts"))},
+        documents={"db": desired(source_commit=commit, attempts=facts.get("attempts"))},
         observed_of=lambda _: facts.get("observed", observed(receipt=receipt())),
         renames=facts.get("renames", {}),
         is_held=facts.get("held", ()).__contains__,
