@@ -82,7 +82,7 @@ class CheckedUnit(Struct, frozen=True):
     @property
     def traits(self) -> DriverTraits:
         """The traits of the unit's kind."""
-        return traits_of(self.rendered.api_version, self.rendered.kind)
+        return traits_of(self.rendered)
 
     @property
     def has_plan(self) -> bool:
@@ -125,7 +125,7 @@ def environment_dependencies(units: Iterable[CheckedUnit]) -> frozenset[str]:
 
 def is_terraform(unit: "RenderedUnit | UnitIdentity") -> bool:
     """Return whether a unit is of the kind Terraform or OpenTofu."""
-    return traits_of(unit.api_version, unit.kind).has_terraform_state
+    return traits_of(unit).has_terraform_state
 
 
 def is_terragrunt(unit: RenderedUnit) -> bool:

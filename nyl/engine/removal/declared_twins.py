@@ -10,12 +10,13 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 
 from nyl.core.diagnostics import Problems
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.twins import has_same_teardown, have_claims
-from nyl.project.units import SCRIPT_KIND, RenderedUnit, UnitAddress
+from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import Data, DesiredUnit
 
 
@@ -116,7 +117,7 @@ class DeclaredTwins:
 
     def _scripts(self, environment: str) -> dict[str, RenderedUnit]:
         units = self._declared_units(self._commit, environment)
-        return {name: unit for name, unit in units.items() if unit.kind == SCRIPT_KIND}
+        return {name: unit for name, unit in units.items() if traits_of(unit).tears_down_last_success}
 
     def _render(self, commit: str, name: str) -> Mapping[str, RenderedUnit]:
         project = self._workspace.partial_project_at(commit)

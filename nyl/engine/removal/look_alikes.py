@@ -16,12 +16,13 @@ from functools import cache
 from itertools import chain
 from typing import Any
 
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.execution_key import keyed_spec
 from nyl.engine.rules.ledger import LookAlike
 from nyl.engine.rules.renames import NamesInHistory
 from nyl.engine.rules.twins import are_separate
-from nyl.project.units import SCRIPT_KIND, RenderedUnit, moved_from
+from nyl.project.units import RenderedUnit, moved_from
 from nyl.state.model.documents import Data, DesiredUnit, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import Driver
@@ -158,7 +159,8 @@ def _successor_name(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> s
 
 def is_separate(leaving: DesiredUnit, other: RenderedUnit) -> bool:
     """Return whether two scripts both have claims, and none in common. In other kinds, `claims` may mean anything."""
-    return leaving.unit.kind == other.kind == SCRIPT_KIND and are_separate(leaving.spec, other.spec)
+    both_declare_claims = traits_of(leaving.unit).declares_claims and traits_of(other).declares_claims
+    return both_declare_claims and are_separate(leaving.spec, other.spec)
 
 
 def _comparable(spec: Data, driver: Driver, new_or_leaving: Set[str]) -> Data:
@@ -185,7 +187,7 @@ def _compare(before: Data, after: Data, rendered: RenderedUnit) -> LookAlike | N
         reads_name = "NYL_UNIT" in str(before)
         return LookAlike(rendered, shares_resources=not reads_name)
     # A single differing field can make a script do something else entirely, so similar scripts do not count.
-    if rendered.kind == SCRIPT_KIND:
+    if traits_of(rendered).runs_scripts:
         return None
     fields = before.keys() | after.keys()
     equal = {field for field in fields if before.get(field) == after.get(field)}

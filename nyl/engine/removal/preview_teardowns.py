@@ -1,6 +1,6 @@
 """Tear down a preview's units, without deleting the resources of a *declared* environment, such as `dev`.
 
-Suppose that `db` is a Command (`SCRIPT_KIND`) in the preview `pr-7`. It succeeded at commit A, and then failed halfway
+Suppose that `db` is a Command in the preview `pr-7`. It succeeded at commit A, and then failed halfway
 at commit B, which changed its `teardown`. Both may have created resources, and no operator cleans up after a preview.
 `db` therefore has two *candidates* for a teardown: its *recorded* document, from A, and the *failed attempt* B.
 
@@ -24,6 +24,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, Sentence, preview_command
 from nyl.core.structs import replace
 from nyl.engine.execution.executor import UnitExecutor
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.content import rooted
 from nyl.engine.prepare.previews import hidden_states
 from nyl.engine.prepare.recorded_units import RecordedUnit
@@ -34,7 +35,6 @@ from nyl.engine.rules.claim_conflicts import unreadable_error
 from nyl.engine.rules.claims import Claimant
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.previews import DeployedScript, Teardown, TeardownCandidate
-from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, UnitIdentity
 from nyl.units.commands.named_files import NamedFiles, without_verify
 from nyl.units.driver import ReceiptFacts, TeardownOrder
@@ -85,7 +85,7 @@ class PreviewTeardowns(Struct, dict=True):
         """
         name = document.unit.name
         self._observed[name] = observed
-        if document.unit.kind != SCRIPT_KIND:
+        if not traits_of(document.unit).tears_down_last_success:
             return False
         if "claims" in self.corrected.get(name, document).spec:
             return False  # claims say who owns the resources, so no guess is needed
@@ -117,7 +117,7 @@ class PreviewTeardowns(Struct, dict=True):
             name = recorded.unit.name
             try:
                 found[name] = self._load(self.corrected.get(name, recorded), recorded=recorded)
-                if recorded.unit.kind == SCRIPT_KIND:
+                if traits_of(recorded.unit).tears_down_last_success:
                     self._candidates[name] = self._load_candidates(recorded)
             except NylError as error:
                 found[name] = error
@@ -136,7 +136,7 @@ class PreviewTeardowns(Struct, dict=True):
         The next candidate runs after a failure, but not after an uncertain or unfinished teardown.
         """
         name = document.unit.name
-        if document.unit.kind != SCRIPT_KIND:
+        if not traits_of(document.unit).tears_down_last_success:
             return self.executor.tear_down(unit, unit.document, receipt, order, allowed)
         candidates = self._candidates[name]
         leftovers = self._leftovers.get(name, [])
@@ -302,7 +302,7 @@ class PreviewTeardowns(Struct, dict=True):
         for _store, snapshot in readable:
             for name, document in snapshot.desired.items():
                 observed = snapshot.observed.get(name)
-                if document.unit.kind == SCRIPT_KIND and may_exist(document, observed):
+                if traits_of(document.unit).tears_down_last_success and may_exist(document, observed):
                     commands.append(DeployedScript(for_teardown(document, observed), observed))
         return commands
 

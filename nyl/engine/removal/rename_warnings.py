@@ -17,11 +17,12 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Leaving
+from nyl.engine.model.traits import traits_of
 from nyl.engine.rules.claim_advice import move_steps
 from nyl.engine.rules.claims import recorded_owner
 from nyl.engine.rules.ledger import Ledger, LookAlike
 from nyl.engine.rules.twins import have_claims
-from nyl.project.units import SCRIPT_KIND, RenderedUnit
+from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit
 
 
@@ -96,7 +97,7 @@ def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run
 
 def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> str:
     """Extend a fix with the advice to declare claims, if nyl had to guess that two scripts share resources."""
-    if leaving.unit.kind != SCRIPT_KIND:
+    if not traits_of(leaving.unit).declares_claims:
         return fix
     if twin is not None and not is_guess(leaving, twin):
         return fix
@@ -105,7 +106,7 @@ def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> 
 
 def is_guess(leaving: DesiredUnit, twin: LookAlike) -> bool:
     """Return whether a look-alike or twin was matched by its spec's text, and not by its claims."""
-    return leaving.unit.kind != SCRIPT_KIND or not have_claims(leaving.spec, twin.unit.spec)
+    return not traits_of(leaving.unit).declares_claims or not have_claims(leaving.spec, twin.unit.spec)
 
 
 def _with_fix_of_one_rename(

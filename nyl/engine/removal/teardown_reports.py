@@ -28,12 +28,12 @@ from nyl.engine.execution.run_rows import dead_run_row, finished_row, with_stopp
 from nyl.engine.execution.unit_reports import condition_stop
 from nyl.engine.model.results import Action, HeldUnit, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
+from nyl.engine.model.traits import traits_of
 from nyl.engine.removal.deletions import Deletions
 from nyl.engine.rules.conditions import hold_stop
 from nyl.engine.rules.decision import is_uncertain
 from nyl.engine.rules.lifecycle import is_in_progress
 from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus
-from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Removed
 
@@ -243,7 +243,7 @@ def _wait_from_earlier_run(observed: ObservedUnit | None) -> Stop | None:
 
 def _teardown_command(document: DesiredUnit) -> str:
     """Return a Command's recorded teardown step as the user wrote it, or ''."""
-    if document.unit.kind != SCRIPT_KIND:
+    if not traits_of(document.unit).runs_scripts:
         return ""
     step = document.resolved_spec.get("teardown", "")
     if isinstance(step, Mapping):
