@@ -11,11 +11,12 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 
 from nyl.core.diagnostics import NylError, Problems
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.declared_claims import declared_claimants
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules import claims as rules
 from nyl.engine.rules.claims import Claimant, ClaimIndex, Declarations
-from nyl.project.units import SCRIPT_KIND, RenderedUnit
+from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import Work
 from nyl.units.claims import ABSENT
 
@@ -72,7 +73,7 @@ class DeclaredClaims:
             return []
         # The declarations leave out previews, so add this environment's scripts in case it is one.
         for unit in self.rendered_units(commit).values():
-            if unit.kind == SCRIPT_KIND:
+            if traits_of(unit).declares_claims:
                 declared |= rules.named_claims(unit.spec)
         return _undeclared(missing, declared)
 

@@ -16,13 +16,13 @@ from functools import partial
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.declared_claims import has_claims, static_claims
 from nyl.engine.prepare.recorded_units import RecordedUnits, as_checked
 from nyl.engine.prepare.states import ReadState, States
 from nyl.engine.prepare.undeclared_states import undeclared_locations
 from nyl.engine.rules import claims as rules
 from nyl.engine.rules.claims import Claimant, ClaimIndex
-from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.claims import ClaimSource
@@ -85,14 +85,23 @@ def recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: Obs
     claims = _stored_or_derived_claims(units, document, observed, has_receipt=has_receipt)
     condition = observed.condition if observed else None
     had_conflict = condition is not None and condition.category == FailureCategory.OWNERSHIP  # in its last attempt
-    return Claimant(unit.environment, unit.name, unit.kind, claims, unit.uid, applied=has_receipt, refused=had_conflict)
+    return Claimant(
+        unit.environment,
+        unit.name,
+        unit.api_version,
+        unit.kind,
+        claims,
+        unit.uid,
+        applied=has_receipt,
+        refused=had_conflict,
+    )
 
 
 def _stored_or_derived_claims(
     units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None, *, has_receipt: bool
 ) -> Claims | None:
     """Return the claims that a unit's driver confirmed, or else those of its start record."""
-    if document.unit.kind == SCRIPT_KIND:
+    if traits_of(document.unit).declares_claims:
         return rules.script_claims(document, observed)
     if observed and observed.claims:
         return observed.claims

@@ -51,7 +51,7 @@ def claim_warnings(
 def _needs_claim_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledger, *, planning: bool) -> bool:
     """Return whether a unit is a script whose claims have changed, or that a plan expects to run with claims."""
     spec = unit.rendered.spec
-    has_named_claims = unit.is_script and "claims" in spec
+    has_named_claims = unit.traits.declares_claims and "claims" in spec
     if resolution.is_skipped or not has_named_claims:
         return False
     document = ledger.desired_of(unit.name)

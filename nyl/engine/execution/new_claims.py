@@ -27,7 +27,6 @@ from nyl.engine.prepare.declared_claims import has_claims
 from nyl.engine.prepare.environment import PreparedEnvironment, render_environment
 from nyl.engine.prepare.sources import Source
 from nyl.engine.rules.claims import Claimant, established
-from nyl.project.units import PUBLICATION_KIND
 from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit
 from nyl.units.claims import ABSENT
 from nyl.units.driver import Capability, ReceiptFacts
@@ -155,9 +154,9 @@ def _needs_probe(unit: "CheckedUnit", spec: Mapping[str, Any], observed: Observe
     can_probe = has_claims(unit.driver, spec) and Capability.PLAN in unit.driver.capabilities(spec)
     if not can_probe:
         return False
-    if unit.is_script:
+    if unit.traits.declares_claims:
         return False  # Its spec already lists its claims.
-    if unit.rendered.kind == PUBLICATION_KIND:
+    if unit.traits.publishes_manifests:
         # Published manifests record their owner themselves. The probe passes no receipt, so the driver would reject
         # the unit's own manifests.
         return False

@@ -58,7 +58,7 @@ class OwnerIndex:
         `declared_units` has the claims that all environments declare, in the source commit and at HEAD.
         """
         wants_new_resource = bool(wanted.keys() - rules.established(unit.claims).keys())
-        if unit.is_script and wants_new_resource and self.by_other_environment:
+        if unit.traits.declares_claims and wants_new_resource and self.by_other_environment:
             # Reread all environments, because another run may declare the claim in a commit that is unknown here.
             # Unlike Terraform, a script has no state lock that would stop the second run.
             self._states.invalidate()

@@ -12,13 +12,14 @@ from typing import TYPE_CHECKING, cast
 
 from nyl.core.canonical import digest
 from nyl.core.diagnostics import Diagnostic, NylError, Problems
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.content import rooted
 from nyl.engine.prepare.units import call_driver_hook, inputs_of
 from nyl.engine.rules.claim_conflicts import duplicate_errors
 from nyl.engine.rules.claims import Claimant
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
-from nyl.project.units import SCRIPT_KIND, RenderedUnit
+from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import Claims, Data
 from nyl.units.claims import ABSENT, ClaimSource, ClaimsResources
 from nyl.units.driver import Driver
@@ -45,7 +46,7 @@ def declared_claimants(
     for environment in sorted(environments, key=attrgetter("name")):
         rendering = project.render_adding(environment, Problems())
         for name in rendering.broken:
-            yield Claimant(environment.name, name, kind="", claims=None)
+            yield Claimant(environment.name, name, api_version="", kind="", claims=None)
         for unit in rendering.units.values():
             driver = driver_of(unit)
             if has_claims(driver, unit.spec):
@@ -67,7 +68,7 @@ def has_claims(driver: Driver | None, spec: Data | None = None) -> bool:
     """
     if driver is None or not callable(getattr(driver, "claims", None)):
         return False
-    return driver.kind != SCRIPT_KIND or "claims" in (spec or {})
+    return not traits_of(driver).declares_claims or "claims" in (spec or {})
 
 
 def static_claims(unit: RenderedUnit, driver: Driver, source: ClaimSource) -> Claims | None:
@@ -115,6 +116,7 @@ def _claimant(
     return Claimant(
         environment,
         unit.name,
+        unit.api_version,
         unit.kind,
         claims,
         location=unit.location,

@@ -285,7 +285,8 @@ class PreviewTeardowns(Struct, dict=True):
             return
         for name, state in self._declared_states.items():
             if isinstance(state, NylError):
-                claimant = Claimant(recorded.unit.environment, recorded.unit.name, recorded.unit.kind, {})
+                unit = recorded.unit
+                claimant = Claimant(unit.environment, unit.name, unit.api_version, unit.kind, claims={})
                 raise unreadable_error(claimant, name, state)
 
     @cached_property

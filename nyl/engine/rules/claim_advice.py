@@ -38,7 +38,7 @@ def successor_fix(unit: Claimant, successor: Claimant) -> str:
 
 def separation_advice(unit: Claimant) -> str:
     """Advise giving each unit its own resource."""
-    return _SCRIPT_SEPARATION_FIX if unit.is_script else _SEPARATION_FIX
+    return _SCRIPT_SEPARATION_FIX if unit.traits.declares_claims else _SEPARATION_FIX
 
 
 def changes_kind(old: Claimant, new: Claimant) -> bool:

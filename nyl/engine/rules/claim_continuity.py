@@ -17,7 +17,7 @@ from nyl.units.claims import split_serial
 
 def continuity_error(unit: Claimant, found: Claims) -> NylError | None:
     """Return NYL-RESOURCE-CHANGED if a recorded resource is missing or older, as after an edit of the backend."""
-    if unit.is_script:  # it cannot report whether its resources exist
+    if unit.traits.declares_claims:  # it cannot report whether its resources exist
         return None
     if error := _older_copy_error(unit, found):
         return error

@@ -16,11 +16,11 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import Cause
+from nyl.engine.model.traits import DriverTraits, traits_of
 from nyl.engine.rules.attempts import has_attempt, last_success
 from nyl.engine.rules.execution_key import keyed_spec
 from nyl.engine.rules.next_steps import DIGEST, approval_argument
 from nyl.engine.rules.read_files import declares_same_inputs
-from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, InputRecord, ObservedUnit, Receipt
 from nyl.units.driver import Driver
 
@@ -30,9 +30,9 @@ DECLARATION_ADVICE = (
 )
 
 
-def may_be_migration(kind: str, spec: Mapping[str, Any]) -> bool:
+def may_be_migration(traits: DriverTraits, spec: Mapping[str, Any]) -> bool:
     """Return whether a unit is a script that does not say whether a rollback may run it."""
-    return kind == SCRIPT_KIND and not spec.get("idempotent") and "forwardOnly" not in spec
+    return traits.runs_scripts and not spec.get("idempotent") and "forwardOnly" not in spec
 
 
 def protected_version(
@@ -43,8 +43,8 @@ def protected_version(
     if recorded is None or has_attempt(recorded, observed):
         return None
     # A rollback may go to a commit from before the field was added, so both declarations count.
-    kind = recorded.unit.kind
-    if may_be_migration(kind, spec) and may_be_migration(kind, recorded.spec):
+    traits = traits_of(recorded.unit)
+    if may_be_migration(traits, spec) and may_be_migration(traits, recorded.spec):
         return last_success(recorded, observed)
     return None
 

@@ -54,9 +54,9 @@ def unproven_units(
     """
     added = (unit for unit in declared if unit.declaration not in before and not leaving.is_same_unit(unit))
     # If the new unit is a script, it needs no such proof, because its claims are exact before it runs.
-    new_units = [unit for unit in added if not unit.is_script]
+    new_units = [unit for unit in added if not unit.traits.declares_claims]
     # If the leaving unit is a script, a new unit of another kind cannot be its successor.
-    if not new_units or leaving.is_script:
+    if not new_units or leaving.traits.declares_claims:
         return []
     other_owners = (owner for owner in owners if not leaving.is_same_unit(owner))
     proven = {owner.declaration for owner in other_owners if owner.has_had_resources}

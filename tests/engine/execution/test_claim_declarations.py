@@ -4,6 +4,7 @@ from unittest.mock import patch
 
 from nyl.engine.execution.claim_declarations import DeclaredClaims
 from nyl.engine.rules.claims import Claimant
+from nyl.project.resources import UNITS
 from nyl.units.claims import ABSENT
 from tests.engine.projects import workspace
 from tests.support.worlds.declarations import command
@@ -15,7 +16,9 @@ def test_all_units_are_searched_only_for_a_claim_that_the_index_lacks(world: Wor
     declared = DeclaredClaims(workspace(world), "dev")
 
     def dropped(*recorded: str) -> list[str]:
-        return declared.dropped_claims(Claimant("dev", "db", "Command", claims=dict.fromkeys(recorded, ABSENT)), commit)
+        return declared.dropped_claims(
+            Claimant("dev", "db", UNITS, "Command", claims=dict.fromkeys(recorded, ABSENT)), commit
+        )
 
     with patch.object(declared, "rendered_units") as all_units:
         assert dropped("kept") == []

@@ -17,6 +17,7 @@ from nyl.engine.rules.claims import Claimant
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.takeover import take_over
+from nyl.project.resources import UNITS
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Attempts, DeletionReason, Work
 from nyl.units.claims import ABSENT
@@ -178,7 +179,7 @@ def test_the_first_of_two_units_reserves_the_claim(commits):
     },
 )
 def test_a_start_record_keeps_the_claims_that_a_unit_has_used(claims, has_run, error, reserved):
-    claimant = Claimant("dev", "db", "OpenTofu", claims, applied=has_run)
+    claimant = Claimant("dev", "db", UNITS, "OpenTofu", claims, applied=has_run)
     assert Request(claimant, Work.EXECUTION, {B: ABSENT}, error=error).reserved == reserved
 
 

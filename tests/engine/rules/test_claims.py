@@ -21,6 +21,7 @@ from nyl.engine.rules.claims import (
     without_dropped_claims,
 )
 from nyl.engine.rules.successors import successor_error, unproven_units
+from nyl.project.resources import UNITS
 from nyl.units.claims import ABSENT, with_serial
 from tests.engine.builders import OTHER_KEY, desired, failed, observed, receipt, unit
 from tests.engine.rules.tables import table, with_spec
@@ -30,7 +31,7 @@ STATE, ELSEWHERE, RESERVED = {"s3://a": "one"}, {"s3://b": "two"}, {"s3://a": AB
 
 
 def declared(name, claims=None, environment="dev", **fields):
-    return Claimant(environment, name, "OpenTofu", claims, **fields)
+    return Claimant(environment, name, UNITS, "OpenTofu", claims, **fields)
 
 
 def attempted(name, claims, **fields):

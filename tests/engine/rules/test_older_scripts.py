@@ -2,6 +2,7 @@
 
 from nyl.core.structs import replace
 from nyl.engine.model.stops import Cause
+from nyl.engine.model.traits import presumed_traits
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.older_scripts import may_be_migration, protected_version
@@ -33,7 +34,7 @@ def script(spec, **fields):
     },
 )
 def test_a_script_may_be_a_migration_unless_it_says_otherwise(kind, spec, expected) -> None:
-    assert may_be_migration(kind, spec) == expected
+    assert may_be_migration(presumed_traits(kind), spec) == expected
 
 
 @table(
