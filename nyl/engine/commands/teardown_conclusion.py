@@ -32,8 +32,8 @@ from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.ledger_changes import consumed_refs, imported_record
 from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.run.commit_messages import describe_breaks, summary
-from nyl.engine.run.conclusion import ledger_transition
 from nyl.engine.run.state_operations import build_section
+from nyl.engine.run.transitions import ledger_transition
 from nyl.state.model.documents import EnvironmentRecord, LifecycleState, SourceOverride, TeardownRequested
 from nyl.state.model.snapshot import Consumption, Landed, Transition
 

@@ -74,12 +74,21 @@ class FinishedRun(Struct, frozen=True, dict=True):
     """The pause, and the rollback or hotfix commit that --source deployed, before and after the run."""
     own_inputs_digests: Mapping[str, str | None] = {}
     """For each unit whose plan was stopped, the digest of its spec and files, without its producers' values."""
+    original: "FinishedRun | None" = None
+    """For a result of `with_ledger`, the run whose rows it keeps."""
+
+    def with_ledger(self, ledger: Ledger) -> "FinishedRun":
+        """Return this run with a ledger that has further changes. The rows still describe what the run did."""
+        deletions = replace(self.deletions, ledger=ledger)
+        return replace(self, ledger=ledger, deletions=deletions, original=self.original or self)
 
     # The rows of the report
 
     @cached_property
     def verdicts(self) -> tuple[UnitReport, ...]:
         """The declared units' rows and `_deletion_rows`, even if the report hides them. Started units come first."""
+        if self.original is not None:
+            return self.original.verdicts
         undeclared = sorted(self._deletion_rows.keys() - self.prepared.units.keys())
         order = (*self.prepared.order, *undeclared)
         rows = {name: self._deletion_rows.get(name) or self._declared_row(name) for name in order}
@@ -111,6 +120,8 @@ class FinishedRun(Struct, frozen=True, dict=True):
     @cached_property
     def _deletion_rows(self) -> dict[str, UnitReport]:
         """The rows of the leaving units. If such a unit is also declared, this row replaces its usual one."""
+        if self.original is not None:
+            return self.original._deletion_rows
         if self.only is not None:
             # --unit skips deletions, but reports the undeclared units whose results it imports from dead runs.
             return dead_run_rows(self.deletions, self.prepared.units.keys())
