@@ -14,6 +14,7 @@ from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.resolution.resolver import Resolver
+from nyl.engine.rules.limits import RunLimits
 from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.run import Run
 from nyl.project.config import ProjectConfig
@@ -35,12 +36,11 @@ class MemoryRun(ReconcileRun):
         options: Mapping[str, Any],
     ) -> None:
         self._prepared, self._only = prepared, only
-        self._work = _Work(resolver, lifecycle, own_inputs=None, rotations=None, warnings=())
+        self._work = _Work(resolver, lifecycle, RunLimits(only=only), own_inputs=None, rotations=None, warnings=())
         self._scheduling, self._fail_fast = options, options.get("fail_fast", False)
         self._request = ReconcileRequest(Selection((prepared.name,)))
         self._outcome, self._warnings = RunOutcome(), []
         self._logs = None
-        self._options = SimpleNamespace(plan=None)
         self._invocation = SimpleNamespace(load_policies=lambda: None)
         session.snapshot = resolver.ledger.snapshot
         self._transaction = SimpleNamespace(lease=lambda: nullcontext(session))

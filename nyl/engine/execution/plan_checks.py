@@ -55,8 +55,7 @@ def apply_with_submitted_plan(
         failure_or_stop = _failure_or_stop(permission, planned, context, policies)
         if failure_or_stop is None:
             permitted_plans.append(planned)
-            guarded_volumes = permission.volumes.stopped(planned.resources or ())
-            context.has_approved_volumes = permission.lists_removals and bool(guarded_volumes)
+            context.has_approved_volumes = permission.lists_removals and bool(permission.guarded_volumes(planned))
             _log_differing_values(planned, permission, context)
             return None
         if isinstance(failure_or_stop, Failed):
@@ -72,7 +71,7 @@ def apply_with_submitted_plan(
     outcome = apply()
     if stopped_outcomes and isinstance(outcome, AwaitingApproval):
         return stopped_outcomes[-1]
-    # --no-destroy sets `lists_removals`. A unit that publishes Kubernetes manifests then warns about removed objects.
+    # With --no-destroy, a unit that publishes Kubernetes manifests warns about removed objects.
     if permission.lists_removals and permitted_plans and isinstance(outcome, Succeeded):
         context.warnings.extend(removal_warnings(unit.environment, unit.name, permitted_plans[-1].resources or ()))
     # The audit record shows whether the approval covered only the plan's outline.

@@ -8,8 +8,8 @@ The unit's `Permission` has its approval (`--approve db=DIGEST`) and these limit
 
     ceiling                      --plan: the reviewed plan, with its `digest` and its execution `key`
     destruction_needs_showing    --shown pr.json: only the destructions that this plan file shows are allowed
-    destruction_needs_digest     --no-destroy, a rollback or `confirm`: a loss of data needs an approval by digest
-    volumes, known_states        the same, for Kubernetes volumes and for a --local run in an outdated clone
+    loss_guard                   --no-destroy, a rollback or `confirm`: a loss of data needs an approval by digest
+    known_states                 the same, for a --local run in an outdated clone
     destruction_needs_approval   `when: destructive`: a destruction needs an approval, with or without a digest
     losses_need_showing          the GitHub Action: a loss of data needs a plan that a person saw, or their digest
 
@@ -25,6 +25,7 @@ from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.stops import NEW_DIGEST, Cause, NeededOptions, Stop
+from nyl.engine.model.traits import Losses
 from nyl.engine.rules.ceilings import (
     Ceiling,
     describe_excess,
@@ -35,7 +36,7 @@ from nyl.engine.rules.ceilings import (
 )
 from nyl.engine.rules.lost_resources import losses_among, lost_resources, unlisted_losses
 from nyl.engine.rules.permissions import Permission, outline_digest
-from nyl.engine.rules.volumes import VolumeGuard, loss_text
+from nyl.engine.rules.volumes import loss_text
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange
 
 if TYPE_CHECKING:  # runs without policies do not import them
@@ -149,8 +150,7 @@ def _unseen_loss_stop(planned: Planned, permission: Permission) -> Stop | None:
 
 def _describe_unseen_losses(planned: Planned, permission: Permission) -> str:
     """Describe the losses of data that no shown plan has, or return ""."""
-    losses = permission.losses_need_showing
-    if losses is None or permission.is_approved_by_person(planned):
+    if not permission.losses_need_showing or permission.is_approved_by_person(planned):
         return ""
     shown = permission.shown
     if any(seen.digest == planned.digest for seen in shown):
@@ -158,20 +158,19 @@ def _describe_unseen_losses(planned: Planned, permission: Permission) -> str:
     if planned.resources is None:
         return _describe_losses(planned)
     shown_changes = (change for seen in shown for change in seen.resources)
-    return describe_extra_changes(losses_among(losses, planned.resources), shown_changes)
+    return describe_extra_changes(losses_among(permission.losses, planned.resources), shown_changes)
 
 
 def _losses_without_digest(planned: Planned, permission: Permission) -> Iterator[Stop]:
     """Yield the stops for changes that can lose data or a newer deployment. Only the plan's digest avoids them."""
-    if volumes := permission.volumes.stopped(planned.resources or ()):
-        yield Stop(permission.loss_cause, f"it would {loss_text(volumes)}", _APPROVAL_OF_PLAN)
+    guard = permission.loss_guard
+    if guard and (volumes := permission.guarded_volumes(planned)):
+        yield Stop(guard.cause, f"it would {loss_text(volumes)}", _APPROVAL_OF_PLAN)
     if doubtful := _describe_changes_to_unknown_state(planned, permission):
         yield Stop(Cause.OUTDATED_CLONE, f"it would {doubtful}, and {_UNKNOWN_STATE}", _APPROVAL_OF_PLAN)
-    if permission.destruction_needs_digest and (lost := _describe_losses(planned)):
-        # Mention --no-destroy only if the user passed it. Only a rollback and `confirm` guard all volumes.
-        is_rollback_or_confirm = permission.volumes is VolumeGuard.ALL
-        why = "which can lose data" if is_rollback_or_confirm else "and the run has --no-destroy"
-        yield Stop(permission.loss_cause, f"it would {lost}, {why}", _APPROVAL_OF_PLAN)
+    if guard and permission.losses is Losses.RESOURCES and (lost := _describe_losses(planned)):
+        why = "and the run has --no-destroy" if guard.is_from_option else "which can lose data"
+        yield Stop(guard.cause, f"it would {lost}, {why}", _APPROVAL_OF_PLAN)
 
 
 def _describe_changes_to_unknown_state(planned: Planned, permission: Permission) -> str:

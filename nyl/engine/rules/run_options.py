@@ -13,6 +13,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import CommandLine, command, map_commands, preview_command
 from nyl.core.structs import replace
+from nyl.engine.rules.limits import RunLimits
 
 
 class RunOptions(Struct, frozen=True):
@@ -35,6 +36,17 @@ class RunOptions(Struct, frozen=True):
     dropped_hotfixes: tuple[str, ...] = ()
     freeze_reason: str | None = None
     """The --reason with which the run has passed a freeze."""
+
+    @classmethod
+    def of(cls, limits: RunLimits) -> "RunOptions":
+        """Return the --unit, --leaving, --plan, --shown and --no-destroy that set a run's limits."""
+        return cls(
+            has_units=limits.only is not None,
+            leaving=limits.is_leaving_only,
+            plan=str(limits.plan_file) if limits.plan_file else None,
+            shown=tuple(map(str, limits.shown_files)),
+            no_destroy=limits.loss_guard is not None and limits.loss_guard.is_no_destroy,
+        )
 
 
 def with_run_options(

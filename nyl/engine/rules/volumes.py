@@ -57,7 +57,7 @@ def volume_guard(request: ReconcileRequest, *, has_source: bool, has_promoted_ro
     Besides `nyl rollback`, a user can roll back with `nyl reconcile --no-destroy`, with --source or after a promotion.
     That command is guarded too, so the messages that suggest it need no warning about volumes.
     """
-    if request.keeps_volumes:
+    if request.is_rollback_command:
         return VolumeGuard.ALL
     # Any --source counts as a rollback. Undoing a hotfix starts no pause, but still removes the hotfix's volumes.
     if request.no_destroy and (has_source or has_promoted_rollback):

@@ -47,6 +47,7 @@ from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import Kind, is_requested_or_started
+from nyl.engine.rules.limits import RunLimits
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs, recorded_values
 from nyl.project.units import DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit
@@ -60,19 +61,16 @@ def check_tip(
     resolver: Resolver,
     lifecycle: LifecycleWork,
     slots: SlotPool | None,
-    only: frozenset[str] | None,
+    limits: RunLimits,
 ) -> "NewerTip | None":
     """Return the newer tip if a run with work is behind it. Raises NYL-SOURCE-SUPERSEDED.
 
     `own` evaluates the units' inputs at the source commit. `resolver` has the status of the declared units, and
     `lifecycle` has the leaving ones. `slots` are the checkouts in which fingerprint commands run.
-
-    `only` is None for a full run. With --unit, it lists the units to execute, and the run deletes none. An empty set
-    means that the run only deletes.
     """
     ledger = resolver.ledger
-    executions = _pending_executions(resolver, only)
-    deletions = _pending_deletions(lifecycle, ledger, only)
+    executions = _pending_executions(resolver, limits.executable_units)
+    deletions = _pending_deletions(lifecycle, ledger, limits)
     # A run without work can do no harm, so it need not fetch the tip.
     if not (executions or deletions or ledger.renames):
         return None
@@ -93,9 +91,9 @@ def _pending_executions(resolver: Resolver, only: frozenset[str] | None) -> list
     return [name for name, status in statuses.items() if status in (*_HAS_WORK, DecisionStatus.BLOCKED)]
 
 
-def _pending_deletions(lifecycle: LifecycleWork, ledger: Ledger, only: frozenset[str] | None) -> dict[str, DesiredUnit]:
+def _pending_deletions(lifecycle: LifecycleWork, ledger: Ledger, limits: RunLimits) -> dict[str, DesiredUnit]:
     """Return the units that the run would tear down, retain or release because its source commit lacks them."""
-    if only:
+    if limits.executable_units:  # A run with --unit deletes nothing.
         return {}
     deletions = {}
     for name, document in lifecycle.outside(ledger).items():

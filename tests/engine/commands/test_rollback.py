@@ -69,7 +69,7 @@ def test_the_plan_decides_whether_the_rollback_starts(engine, chosen, options, p
 def test_the_reconcile_destroys_nothing_and_replaces_only_the_planned_commit(engine):
     apply_rollback(Mock(), PARTIAL, REQUEST)
     _, request, _ = engine.reconcile.call_args.args
-    assert (request.no_destroy, request.keeps_volumes, request.job_limits.planned_against) == (True, True, "v2")
+    assert (request.no_destroy, request.is_rollback_command, request.job_limits.planned_against) == (True, True, "v2")
     assert (request.units, request.source.override, request.reason) == (("web",), "v1", "rollback")
     assert not engine.promote.called
 

@@ -6,6 +6,9 @@ from typing import Any
 import pytest
 
 from nyl.core.structs import replace
+from nyl.engine.model.stops import Cause
+from nyl.engine.rules.permissions import LossGuard
+from nyl.engine.rules.volumes import VolumeGuard
 from nyl.state.model.documents import (
     Deletion,
     DeletionIntent,
@@ -17,6 +20,9 @@ from nyl.state.model.documents import (
     TeardownRequested,
 )
 from tests.engine.builders import NOW, desired, failed
+
+NO_DESTROY_GUARD = LossGuard(Cause.NO_DESTROY, VolumeGuard.NONE, is_from_option=True)
+CONFIRMATION_GUARD = LossGuard(Cause.UNCONFIRMED, VolumeGuard.ALL)
 
 REQUEST = TeardownRequested("alice", NOW, "decommission")
 OMISSION = Deletion(DeletionReason.OMISSION, DeletionIntent.TEARDOWN)

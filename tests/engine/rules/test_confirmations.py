@@ -23,7 +23,7 @@ from nyl.project.resources import Enforcement
 from nyl.state.model.documents import Pause
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange, Volume
 from tests.engine.builders import EARLIER, NOW
-from tests.engine.rules.tables import table
+from tests.engine.rules.tables import CONFIRMATION_GUARD, table
 
 DELETION = ResourceChange("aws_db_instance.main", ResourceAction.DELETE)
 CLAIM = ResourceChange("PersistentVolumeClaim web/data", ResourceAction.DELETE, volume=Volume("pvc", "data"))
@@ -70,7 +70,9 @@ def next_request(*rows, **options):
     },
 )
 def test_only_a_loss_waits_for_an_answer(change, is_terraform, cause):
-    permission = ReviewDecision().with_confirmation(Losses.RESOURCES if is_terraform else Losses.VOLUMES).limit
+    permission = (
+        ReviewDecision().guarding(CONFIRMATION_GUARD, Losses.RESOURCES if is_terraform else Losses.VOLUMES).limit
+    )
     stop = check_change(Planned("", "digest", resources=(change,)), permission)
     assert (stop and stop.cause) is cause
 

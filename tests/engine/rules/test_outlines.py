@@ -10,12 +10,12 @@ from nyl.engine.rules.ceilings import Ceiling
 from nyl.engine.rules.next_steps import varying_plan_advice
 from nyl.engine.rules.permissions import Consent, Permission, SeenPlan, outline_digest
 from nyl.engine.rules.plan_stops import check_change
-from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedUnit, _Preview, by_outline
+from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedUnit, _Preview, allow_other_values
 from nyl.project.resources import Enforcement
 from nyl.project.units import UnitAddress
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
 from tests.engine.builders import receipt
-from tests.engine.rules.tables import table
+from tests.engine.rules.tables import NO_DESTROY_GUARD, table
 
 UPDATE = ResourceChange("web", ResourceAction.UPDATE)
 DELETE = ResourceChange("disk", ResourceAction.DELETE)
@@ -68,7 +68,7 @@ def test_other_stops_offer_no_outline(planned, permission):
 @pytest.mark.parametrize(("digest", "is_outline"), [("new", False), (OUTLINE, True)])
 def test_each_digest_approves_its_own_plan_and_no_other(digest, is_outline):
     consents = (Consent("key", digest), SeenPlan(digest=digest))
-    permission = Permission(REVIEWED, consents, destruction_needs_showing=True, destruction_needs_digest=True)
+    permission = Permission(REVIEWED, consents, destruction_needs_showing=True, loss_guard=NO_DESTROY_GUARD)
     assert (check_change(FRESH, permission), permission.is_by_outline(FRESH)) == (None, is_outline)
 
     other_values = replace(FRESH, digest="newer")
@@ -108,7 +108,7 @@ def test_an_outline_waives_only_the_failures_that_its_stop_showed(results, waive
         "bind: plan": (Permission(replace(UNATTENDED, ignores_copied_digest=False), (COPIED,)), Cause.PLAN_DIFFERS),
         "a person's digest": (Permission(UNATTENDED, (Consent("key", "old"),)), Cause.PLAN_DIFFERS),
         "an exact copy": (
-            Permission(UNATTENDED, (replace(COPIED, digest="new"),), destruction_needs_digest=True),
+            Permission(UNATTENDED, (replace(COPIED, digest="new"),), loss_guard=NO_DESTROY_GUARD),
             None,
         ),
     },
@@ -134,6 +134,8 @@ FOLLOWS = ReviewedUnit("OpenTofu", Action.BLOCKED, may_run=True, preview=_Previe
 )
 def test_values_still_bind_if_only_they_can_show_that_new_inputs_are_harmless(entry, removed_output, ceiling):
     producers = {UnitAddress("net"): receipt(run="new", removed_output=removed_output)}
-    review = by_outline(ReviewDecision(limit=Permission(REVIEWED)), entry, "key", producers, binds_plan=False)
+    review = allow_other_values(ReviewDecision(limit=Permission(REVIEWED)), entry, "key", producers, binds_plan=False)
     assert review.limit.ceiling == ceiling
-    assert by_outline(ReviewDecision("refused"), entry, "key", producers, binds_plan=False) == ReviewDecision("refused")
+    assert allow_other_values(ReviewDecision("refused"), entry, "key", producers, binds_plan=False) == ReviewDecision(
+        "refused"
+    )

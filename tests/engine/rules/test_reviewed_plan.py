@@ -9,6 +9,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, LeavingEffect
 from nyl.engine.model.stops import Cause
+from nyl.engine.model.traits import Losses
 from nyl.engine.rules.ceilings import Ceiling
 from nyl.engine.rules.permissions import Consent, Permission, SeenPlan, with_approval
 from nyl.engine.rules.plan_stops import LimitExceeded, check_change
@@ -17,7 +18,7 @@ from nyl.engine.rules.reviewed_plan import (
     ReviewedUnit,
     ShownUnit,
     _Preview,
-    after_producers,
+    allow_updates_after_producers,
     incarnation_digest,
     limit_teardown_to_shown,
     review_deletion,
@@ -27,12 +28,12 @@ from nyl.project.resources import Enforcement
 from nyl.project.units import UnitAddress
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
 from tests.engine.builders import KEY, OTHER_KEY, desired, receipt
-from tests.engine.rules.tables import table, with_identity
+from tests.engine.rules.tables import NO_DESTROY_GUARD, table, with_identity
 
 _ACTIONS = {action.value for action in ResourceAction}
 HARMLESS = _ACTIONS - {"delete", "replace"}
 UNSEEN = HARMLESS - {"invoke"}
-NO_DESTROY = ReviewDecision().with_no_destroy().limit
+NO_DESTROY = ReviewDecision().guarding(NO_DESTROY_GUARD, Losses.RESOURCES).limit
 OUTDATED = ReviewDecision().with_known_states(frozenset({"an earlier serial"})).limit
 
 
@@ -95,8 +96,11 @@ def test_a_changed_state_covers_creations_and_updates_unless_it_lost_an_output(p
         UnitAddress("renamed"): receipt(run="new", removed_output=True),
     }
     entry = ReviewedUnit("Any", Action.BLOCKED, preview=_Preview(outputs_runs=previewed))
-    assert _covered(after_producers(ReviewDecision(limit=below(resources=())), entry, producers).limit) == covered
-    assert after_producers(ReviewDecision("refused"), entry, producers) == ReviewDecision("refused")
+    assert (
+        _covered(allow_updates_after_producers(ReviewDecision(limit=below(resources=())), entry, producers).limit)
+        == covered
+    )
+    assert allow_updates_after_producers(ReviewDecision("refused"), entry, producers) == ReviewDecision("refused")
 
 
 @pytest.mark.parametrize(

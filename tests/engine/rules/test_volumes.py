@@ -8,8 +8,10 @@ from nyl.core.structs import replace
 from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
+from nyl.engine.model.traits import Losses
+from nyl.engine.rules.limits import loss_guard
 from nyl.engine.rules.next_steps import execution_step
-from nyl.engine.rules.permissions import Consent, Permission
+from nyl.engine.rules.permissions import Consent, LossGuard, Permission
 from nyl.engine.rules.plan_stops import check_change
 from nyl.engine.rules.volumes import (
     VolumeGuard,
@@ -23,13 +25,13 @@ from nyl.engine.rules.volumes import (
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange, Volume
 from tests.engine.builders import KEY
 from tests.engine.promotion.records import promoted
-from tests.engine.rules.tables import table
+from tests.engine.rules.tables import NO_DESTROY_GUARD, table
 
 CLAIM = ResourceChange("PersistentVolumeClaim web/data", ResourceAction.DELETE, volume=Volume("pvc", "data", "web"))
 SETTINGS = ResourceChange("ConfigMap web/settings", ResourceAction.DELETE)
 PROTECTED = ResourceChange(CLAIM.address, CLAIM.action, volume=Volume("pvc", "data", "web", is_protected=True))
-RECONCILE = Permission(volumes=VolumeGuard.UNPROTECTED)
-ROLLBACK = Permission(volumes=VolumeGuard.ALL)
+RECONCILE = Permission(loss_guard=LossGuard(Cause.NO_DESTROY, VolumeGuard.UNPROTECTED), losses=Losses.VOLUMES)
+ROLLBACK = Permission(loss_guard=LossGuard(Cause.NO_DESTROY, VolumeGuard.ALL), losses=Losses.VOLUMES)
 
 
 @pytest.mark.parametrize(
@@ -40,9 +42,9 @@ ROLLBACK = Permission(volumes=VolumeGuard.ALL)
         (PROTECTED, ROLLBACK, Cause.NO_DESTROY),
         (CLAIM, RECONCILE, Cause.NO_DESTROY),
         (PROTECTED, RECONCILE, None),
-        (CLAIM, Permission(lists_removals=True), None),
-        (CLAIM, Permission(volumes=VolumeGuard.ALL, consents=(Consent(KEY),)), Cause.NO_DESTROY),
-        (CLAIM, Permission(volumes=VolumeGuard.ALL, consents=(Consent(KEY, KEY),)), None),
+        (CLAIM, Permission(loss_guard=NO_DESTROY_GUARD, losses=Losses.VOLUMES), None),
+        (CLAIM, replace(ROLLBACK, consents=(Consent(KEY),)), Cause.NO_DESTROY),
+        (CLAIM, replace(ROLLBACK, consents=(Consent(KEY, KEY),)), None),
     ],
 )
 def test_only_a_guarded_volume_needs_a_digest(change, permission, cause):
@@ -54,7 +56,7 @@ def test_only_a_guarded_volume_needs_a_digest(change, permission, cause):
 @pytest.mark.parametrize(
     ("options", "has_source", "has_promoted_rollback", "guard"),
     [
-        ({"no_destroy": True, "keeps_volumes": True}, False, False, VolumeGuard.ALL),
+        ({"no_destroy": True, "is_rollback_command": True}, False, False, VolumeGuard.ALL),
         ({"no_destroy": True}, True, False, VolumeGuard.UNPROTECTED),
         ({"no_destroy": True}, False, True, VolumeGuard.UNPROTECTED),
         ({"no_destroy": True}, False, False, VolumeGuard.NONE),
@@ -81,11 +83,13 @@ def test_a_rollback_of_values_ends_with_a_release_on_another_path(path, released
     assert deploys_promoted_rollback([rollback, release], "source", applied) is expected
 
 
-@pytest.mark.parametrize("guard", VolumeGuard)
-def test_a_terraform_stop_names_the_option_only_in_a_reconcile(guard):
+@pytest.mark.parametrize(("is_rollback_command", "has_source"), [(False, False), (False, True), (True, True)])
+def test_a_terraform_stop_names_the_option_only_in_a_reconcile(is_rollback_command, has_source):
+    request = ReconcileRequest(Selection(("prod",)), no_destroy=True, is_rollback_command=is_rollback_command)
+    guard = loss_guard(request, has_source=has_source, has_promoted_rollback=False)
     planned = Planned("", KEY, resources=(ResourceChange("aws_s3_bucket.logs", ResourceAction.DELETE),))
-    stop = check_change(planned, Permission(destruction_needs_digest=True, volumes=guard))
-    assert ("--no-destroy" in stop.text) is (guard is not VolumeGuard.ALL)
+    stop = check_change(planned, Permission(loss_guard=guard))
+    assert ("--no-destroy" in stop.text) is not is_rollback_command
 
 
 def test_the_reason_admits_that_a_kind_is_unknown():

@@ -13,6 +13,7 @@ from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.resolver import Resolver
+from nyl.engine.rules.limits import RunLimits
 from nyl.engine.rules.run_rules import RunRules
 from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.engine.run.newer_tip import NewerTip, check_tip
@@ -70,7 +71,7 @@ class Branch:
         lifecycle.mark_leaving(ledger)
         ledger.renames.update(self.renames)
         resolver = Resolver(estate.units, estate.order, estate.inputs, estate.foreign, ledger, self.rules)
-        return check_tip(self.invocation, self.own, resolver, lifecycle, self.slots, only)
+        return check_tip(self.invocation, self.own, resolver, lifecycle, self.slots, RunLimits(only=only))
 
     def objection(self) -> str:
         """Return what a newer commit does to stop the job, or ""."""

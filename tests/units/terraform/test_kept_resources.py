@@ -11,6 +11,7 @@ from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.plan_stops import check_change
 from nyl.units.outcomes import Planned, Removed
 from nyl.units.terraform.changes import read_plan
+from tests.engine.rules.tables import NO_DESTROY_GUARD
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, Module
 
@@ -42,17 +43,17 @@ def change_of(*actions):
 
 @pytest.mark.parametrize("actions", [("forget", "create"), ("create", "forget")], ids=["OpenTofu", "Terraform"])
 @pytest.mark.parametrize(
-    ("guard", "cause"),
+    ("permission", "cause"),
     [
-        ("destruction_needs_digest", Cause.NO_DESTROY),
-        ("destruction_needs_showing", Cause.UNSEEN),
-        ("destruction_needs_approval", Cause.DESTRUCTIVE),
+        (Permission(loss_guard=NO_DESTROY_GUARD), Cause.NO_DESTROY),
+        (Permission(destruction_needs_showing=True), Cause.UNSEEN),
+        (Permission(destruction_needs_approval=True), Cause.DESTRUCTIVE),
     ],
 )
-def test_a_replacement_that_keeps_the_old_object_waits(actions, guard, cause):
+def test_a_replacement_that_keeps_the_old_object_waits(actions, permission, cause):
     change = change_of(*actions)
     planned = Planned("plan", change.digest, change.destructions, change.resources)
-    assert check_change(planned, Permission(**{guard: True})).cause is cause
+    assert check_change(planned, permission).cause is cause
     assert change.destructions == ("aws_db.main must be replaced",)
 
 

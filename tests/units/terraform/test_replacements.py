@@ -9,6 +9,7 @@ from nyl.engine.rules.plan_stops import check_change
 from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
 from nyl.units.terraform.replacements import keeps_resources, routine_types, with_routine
+from tests.engine.rules.tables import NO_DESTROY_GUARD
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL
 
@@ -35,8 +36,8 @@ def test_only_a_task_definition_is_routine_by_default_and_never_with_when_destru
     type_, if_unseen, with_no_destroy
 ):
     assert stop_cause(type_, {}, destruction_needs_showing=True) is if_unseen
-    assert stop_cause(type_, {}, destruction_needs_digest=True) is with_no_destroy
-    guards = {"destruction_needs_digest": True, "destruction_needs_approval": True}
+    assert stop_cause(type_, {}, loss_guard=NO_DESTROY_GUARD) is with_no_destroy
+    guards = {"loss_guard": NO_DESTROY_GUARD, "destruction_needs_approval": True}
     assert stop_cause(type_, GUARD, **guards) is (with_no_destroy or Cause.DESTRUCTIVE)
     assert stop_cause(type_, GUARD | {"routineReplacements": [type_]}, **guards) is None
 
@@ -49,7 +50,7 @@ def test_other_settings_keep_the_default(spec):
 
 
 def test_deleting_a_task_definition_is_not_routine():
-    assert stop_cause(TASK, {}, ResourceAction.DELETE, destruction_needs_digest=True) is Cause.NO_DESTROY
+    assert stop_cause(TASK, {}, ResourceAction.DELETE, loss_guard=NO_DESTROY_GUARD) is Cause.NO_DESTROY
 
 
 @pytest.mark.parametrize("spec", [{}, GUARD])
