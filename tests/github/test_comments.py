@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.process.cancellation import Background
+from nyl.core.process.workers import Background
 from nyl.github.client import Access, GitHub
 from nyl.github.comment_targets import CommentTarget
 from nyl.github.comments import BODY_LIMIT, CommentOutcome, has_marker, marked_body, marker, preview, same_text, upsert

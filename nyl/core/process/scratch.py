@@ -22,7 +22,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
-from nyl.core.process.cancellation import Background
+from nyl.core.process.workers import Background
 from nyl.core.system import try_lock
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")

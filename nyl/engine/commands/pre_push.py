@@ -26,7 +26,7 @@ from nyl.core.cache import Cache
 from nyl.core.clock import Clock
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
-from nyl.core.process.cancellation import Background
+from nyl.core.process.workers import Background
 from nyl.engine.commands.pushed_trees import PushedTrees, folder_name, project_folders
 from nyl.engine.prepare.state_refs import may_store_state_at, mirror_push_error, state_push_error
 from nyl.git.refs import PushedRef

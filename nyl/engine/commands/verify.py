@@ -24,7 +24,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
-from nyl.core.process.cancellation import Job
+from nyl.core.process.workers import Job
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands import verify_reports

@@ -16,7 +16,7 @@ from contextlib import closing
 
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
-from nyl.core.process.cancellation import Job
+from nyl.core.process.workers import Job
 from nyl.core.sentences import command
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import RunOutcome

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.process.cancellation import Job, WorkerPool
+from nyl.core.process.workers import Job, WorkerPool
 from nyl.core.structs import replace
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection, SourceChoice

@@ -23,7 +23,8 @@ from nyl.core.clock import Clock
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.mask_commands import requested_masks
-from nyl.core.process.cancellation import Background, CancellationToken
+from nyl.core.process.cancellation import CancellationToken
+from nyl.core.process.workers import Background
 from nyl.core.system import Spool
 from nyl.engine.model.events import Listener, Step
 from nyl.engine.prepare.content import CommitContent

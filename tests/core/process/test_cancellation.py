@@ -2,7 +2,7 @@ import threading
 
 import pytest
 
-from nyl.core.process.cancellation import Background
+from nyl.core.process.workers import Background
 
 
 def test_work_continues_while_the_caller_does_something_else() -> None:
