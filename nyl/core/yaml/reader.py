@@ -27,7 +27,9 @@ from yaml.events import (
 from nyl.core.diagnostics import Location
 from nyl.core.pointers import split
 from nyl.core.text import text_problem
-from nyl.core.yaml.scalars import DEPTH_LIMIT, ScalarRefused, ScalarRules, StrictRules, YamlError, loses_spelling
+from nyl.core.yaml.errors import YamlError
+from nyl.core.yaml.limits import DEPTH_LIMIT
+from nyl.core.yaml.scalars import ScalarRefused, ScalarRules, StrictRules, loses_spelling
 
 _MAX_ALIAS_BYTES = 16 * 1024 * 1024
 # libyaml reports `!!str` as `tag:yaml.org,2002:str`. Any tag that these three sets lack, such as `!Ref`, is unknown.

@@ -1,4 +1,4 @@
-"""Resolve plain (unquoted) YAML scalars to values, and define the size limits and the error for YAML files.
+"""Resolve plain (unquoted) YAML scalars to values.
 
 `plain_value` follows the YAML 1.2 core schema: `true` is a boolean, `0x1F` is 31 and `yes` is a string. But it rejects
 numbers that may be meant as strings. For example, the version `1.10` would silently become 1.1.
@@ -9,13 +9,8 @@ files and Atlantis's configuration, and `StoredRules` is for the files that nyl 
 
 import math
 import re
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Protocol
-
-from nyl.core.codes import Code
-from nyl.core.diagnostics import Location, NylError
-from nyl.core.tracing import trace_error, untraced_errors
 
 _NULL_OR_BOOLEAN: dict[str, Any] = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL")),
@@ -36,35 +31,11 @@ _MAX_DIGITS = 1_000
 _TAG_PREFIX = "tag:yaml.org,2002:"
 _NUMBER_STARTS = frozenset("0123456789+-.")
 
-NODE_LIMIT = 1_000_000
-"""The maximum number of nodes per file, after expanding aliases."""
-
-DEPTH_LIMIT = 200
-
 STORED_DEPTH_LIMIT = 320
 """The maximum nesting of the files that nyl writes and reads back.
 
 It exceeds `DEPTH_LIMIT` because nyl may insert another unit's nested output at the deepest level of a spec.
 """
-
-
-class YamlError(NylError):
-    """NYL-YAML-INVALID, with a message such as "web.yaml:3 is not valid YAML: `reason`".
-
-    With `unsupported`, the message says "uses unsupported YAML", because the YAML is valid but nyl rejects it.
-    """
-
-    def __init__(
-        self, location: Location, reason: str, fix: str, *, unsupported: bool = False, is_stray_text: bool = False
-    ) -> None:
-        problem = "uses unsupported YAML" if unsupported else "is not valid YAML"
-        # The reason quotes the document, which can contain a password that nyl does not know to mask. So the
-        # trace of --verbose gets the message without the reason, instead of the entry that NylError would add.
-        with untraced_errors():
-            super().__init__(Code.YAML_INVALID, f"{location} {problem}: {reason}.", fix, location=location)
-        trace_error(f"{location} {problem}.", Code.YAML_INVALID.value)
-        self.reason = reason
-        self.is_stray_text = is_stray_text  # caused by a Git conflict marker or a no-break space
 
 
 class ScalarRefused(ValueError):
@@ -201,24 +172,6 @@ def changes_type(text: str, rules: ScalarRules) -> bool:
     if isinstance(value, float):
         return value.is_integer() or not _round_trips(text, value)  # Helm and JSON tools print 3.0 as 3
     return value is None or isinstance(value, bool) or str(value) != text
-
-
-def exceeded_limit(value: Any) -> str | None:
-    """Describe the limit that a value would exceed as a YAML file, or return None."""
-    layer = [value]  # the values at one nesting level
-    nodes = 1
-    for _ in range(DEPTH_LIMIT + 1):
-        mappings = [node for node in layer if isinstance(node, Mapping)]
-        sequences = [node for node in layer if isinstance(node, list | tuple)]
-        if not mappings and not sequences:
-            return None
-        nodes += 2 * sum(map(len, mappings)) + sum(map(len, sequences))  # a key and its value are two nodes
-        if nodes > NODE_LIMIT:
-            return f"has more than {NODE_LIMIT:,} YAML nodes"
-        layer = []
-        for children in (*sequences, *(mapping.values() for mapping in mappings)):
-            layer += [child for child in children if not isinstance(child, str | int | float)]
-    return f"is nested more than {DEPTH_LIMIT} levels deep"
 
 
 def _unambiguous_spelling(text: str, kind: str) -> str | None:

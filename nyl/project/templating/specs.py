@@ -15,7 +15,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.pointers import join, lies_in, split
 from nyl.core.text import nearest
-from nyl.core.yaml.scalars import YamlError
+from nyl.core.yaml.errors import YamlError
 from nyl.project.parsing import values
 from nyl.project.parsing.kind_schemas import spec_schema
 from nyl.project.parsing.template_tags import has_template_tags

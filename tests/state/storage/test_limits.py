@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from nyl.core.yaml import io as yamlio
-from nyl.core.yaml.scalars import DEPTH_LIMIT, STORED_DEPTH_LIMIT, exceeded_limit
+from nyl.core.yaml.limits import DEPTH_LIMIT, exceeded_limit
+from nyl.core.yaml.scalars import STORED_DEPTH_LIMIT
 from tests.state.worlds import World
 
 
