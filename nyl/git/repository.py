@@ -22,13 +22,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.git.config import GitConfig, Identity, parse_config
 from nyl.git.process import Gateway, GitCalls, GitResult, WaitNotice, command_failed
-
-_WORD_WITH_SLASH = re.compile(r"\S*/\S*")
-"""A ref or URL in a rejection, such as `nyl/signing/desired`. `demands_signature` ignores the words in it."""
-_MENTIONS_SIGNING = re.compile(
-    r"\b((un)?sign(ed|ing|atures?)?(?![- ]off)|gpg(sig)?|unverified commits?)\b", re.IGNORECASE
-)
-"""Matches "commits must be signed", but not "Signed-off-by"."""
+from nyl.git.signing import Signing
 
 _ABSOLUTE_PATHS = "--path-format=absolute"
 _SAFE_DIRECTORY = "safe.directory"
@@ -292,36 +286,3 @@ def _repository_root(start: Path) -> Path | None:
         if (folder / ".git").exists() or ((folder / "HEAD").is_file() and (folder / "objects").is_dir()):
             return folder
     return None
-
-
-class Signing(Struct):
-    """Decides whether nyl signs its commits: if nyl.toml requests it, or after the remote has rejected an unsigned one.
-
-    Git's `commit.gpgSign` alone is not enough, because a signer may wait for a passphrase or a hardware key.
-    """
-
-    config: Callable[[], GitConfig]
-    """Returns the project's Git configuration, even when signing in a mirror."""
-    directory: Path
-    """The signer's working directory, for relative key paths."""
-    is_requested: Callable[[], bool] = lambda: False
-    """Returns `git.sign` from nyl.toml."""
-    is_required: bool = False
-    """Whether the remote rejected an unsigned commit and a signer is configured."""
-
-    def record_rejection(self, rejection: str) -> None:
-        """Sign all later commits if the remote demands it and Git is configured to sign."""
-        if demands_signature(rejection):
-            config = self.config()
-            is_enabled = (config.get("commit.gpgSign") or "").lower() in ("true", "yes", "on", "1")
-            self.is_required = is_enabled or bool(config.get("user.signingKey")) or self.is_requested()
-
-    def settings(self) -> list[tuple[str, str]]:
-        """Return the Git settings that select the signer and its key."""
-        names = ("gpg.", "user.signingkey")
-        return [(setting.name, setting.value) for setting in self.config().settings if setting.name.startswith(names)]
-
-
-def demands_signature(rejection: str) -> bool:
-    """Return whether a remote's rejection is about signatures. Git has no status code for this."""
-    return _MENTIONS_SIGNING.search(_WORD_WITH_SLASH.sub("", rejection)) is not None

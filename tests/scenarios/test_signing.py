@@ -8,7 +8,8 @@ import pytest
 from nyl.core.clock import SystemClock
 from nyl.git.objects import ObjectReader
 from nyl.git.remote.mirrors import mirror
-from nyl.git.repository import Repository, demands_signature
+from nyl.git.repository import Repository
+from nyl.git.signing import demands_signature
 from nyl.kubernetes.publication.branch import BranchPlace, read_head
 from nyl.kubernetes.publication.branch_push import push_tree_changes
 from tests.support.kubernetes.deploy_branches import PUBLISHER, REF

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from nyl.git.process import GitResult
 from nyl.git.refs import without_credentials
-from nyl.git.repository import demands_signature
+from nyl.git.signing import demands_signature
 from nyl.git.updates import PushResult, RefStatus, RefUpdate
 
 _PORCELAIN_FLAGS = {
