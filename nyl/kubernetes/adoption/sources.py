@@ -24,7 +24,8 @@ from nyl.kubernetes.adoption.applications import (
 )
 from nyl.kubernetes.adoption.charts import add_chart
 from nyl.kubernetes.adoption.drafts import Checkout, Draft, ReviewNote, SourceAccess, repository_path
-from nyl.kubernetes.adoption.kustomizations import add_kustomization, is_kustomize_build
+from nyl.kubernetes.adoption.kustomizations import add_kustomization
+from nyl.kubernetes.adoption.plugins import is_kustomize_build
 from nyl.kubernetes.adoption.search import KUSTOMIZATION_FILES
 from nyl.kubernetes.model.yaml_reading import read_manifests
 from nyl.kubernetes.sources.includes import SUFFIXES, IncludeGlobs

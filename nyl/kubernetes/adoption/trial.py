@@ -22,7 +22,7 @@ from nyl.git.trees import TreeEntry
 from nyl.kubernetes.adoption.applications import Application, DeclaredApplicationSource, NotConvertible
 from nyl.kubernetes.adoption.documents import documents_text
 from nyl.kubernetes.adoption.drafts import Checkout, SourceAccess
-from nyl.kubernetes.adoption.kustomizations import plugin_command
+from nyl.kubernetes.adoption.plugins import plugin_command
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.expansion.chart_references import chart_reference
 from nyl.kubernetes.expansion.local_charts import pinned_commit

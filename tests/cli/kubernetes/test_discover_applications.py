@@ -8,7 +8,7 @@ import yaml
 
 from nyl.kubernetes.adoption.applications import parse_application
 from nyl.kubernetes.adoption.documents import metadata_reviews
-from nyl.kubernetes.adoption.kustomizations import plugin_command
+from nyl.kubernetes.adoption.plugins import plugin_command
 from nyl.kubernetes.adoption.secrets import without_secrets
 from tests.support.kubernetes.adoption import IN_CLUSTER, adopt, application, config_map, rendered
 from tests.support.kubernetes.chart_projects import declare_target
