@@ -1,13 +1,13 @@
-"""Choose a DeploymentTarget, resolve its references, and check that it has its published directory to itself.
+"""Choose a DeploymentTarget and resolve its references.
 
 A DeploymentTarget, or *target*, renders Releases for one Cluster and publishes the manifests to a directory on a Git
 branch, from which Argo CD syncs them. For `--target staging`, `select_target` finds the target, its Cluster, its Argo
-CD instance and its values. `overlapping_targets` rejects two that publish to directories such as `apps` and `apps/eu`.
+CD instance and its values.
 
 A target with `is_template` is never published. Each preview publishes a copy, whose `copy_of` names the original.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
@@ -18,9 +18,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.text import suggest
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.model.resources import ArgoCDInstance, Cluster, DeploymentTarget, GroupDocument
-from nyl.kubernetes.model.tree import fold_path
 from nyl.project.loading.group_defaults import deep_merge
-from nyl.project.resources import spellings
 from nyl.project.templating.templates import Templates
 
 VALUES_PLACE = "`values` of the DeploymentTarget or its Cluster"
@@ -65,7 +63,7 @@ def select_target(declarations: Declarations, name: str | None) -> EffectiveTarg
     Raises NYL-TARGET-UNKNOWN and the errors of `effective_target`.
     """
     targets = declarations.targets
-    regular = [target.name for target in targets.values() if not _preview_template_name(target)]
+    regular = [target.name for target in targets.values() if not preview_template_name(target)]
     candidates = regular or list(targets)
     if name is None and len(candidates) == 1:
         name = candidates[0]
@@ -137,72 +135,6 @@ def _argocd(declarations: Declarations, target: DeploymentTarget) -> ArgoCDInsta
     raise NylError(Code.ARGOCD_UNKNOWN, message, fix, location=target.location)
 
 
-def overlapping_targets(targets: Iterable[DeploymentTarget], own_url: str | None) -> Iterator[NylError]:
-    """Yield NYL-TARGET-OVERLAP for each pair of overlapping targets. `own_url` is the project's repository.
-
-    Both fetch and push URLs are compared, after normalization. Each `pathPrefix` is compared case-insensitively, as on
-    many file systems. A target that previews copy needs a whole branch, which only its copies may share.
-    """
-    seen: list[DeploymentTarget] = []
-    for target in sorted(targets, key=lambda target: (target.location, target.name)):
-        yield from overlaps_of(target, seen, own_url)
-        seen.append(target)
-
-
-def overlaps_of(
-    target: DeploymentTarget, others: Iterable[DeploymentTarget], own_url: str | None
-) -> Iterator[NylError]:
-    """Yield NYL-TARGET-OVERLAP for each other target that overlaps `target`."""
-    for other in others:
-        if other.name != target.name and _overlap(target, other, own_url):
-            yield _overlap_error(other, target)
-
-
-def _overlap(one: DeploymentTarget, other: DeploymentTarget, own_url: str | None) -> bool:
-    if one.publication.revision != other.publication.revision:
-        return False
-    urls = spellings(one.publication.repository, own_url)
-    other_urls = spellings(other.publication.repository, own_url)
-    if urls.isdisjoint(other_urls):
-        return False
-    template = _preview_template_name(one)
-    other_template = _preview_template_name(other)
-    if template or other_template:
-        # The ApplicationSet that deploys previews would take over the Applications of every other target on their
-        # branch. Only previews of the same target can therefore share a branch.
-        return template != other_template
-    prefix = _comparable_prefix(one)
-    other_prefix = _comparable_prefix(other)
-    return prefix.startswith(other_prefix) or other_prefix.startswith(prefix)
-
-
-def _preview_template_name(target: DeploymentTarget) -> str | None:
+def preview_template_name(target: DeploymentTarget) -> str | None:
     """For a target that previews copy, and for each of its copies, return that target's name. Otherwise None."""
     return target.name if target.is_template else target.copy_of
-
-
-def _comparable_prefix(target: DeploymentTarget) -> str:
-    prefix = target.publication.prefix
-    return fold_path(f"{prefix}/") if prefix else ""
-
-
-def _overlap_error(one: DeploymentTarget, other: DeploymentTarget) -> NylError:
-    if original := _preview_template_name(one) or _preview_template_name(other):
-        rival = other if _preview_template_name(one) else one
-        return NylError(
-            Code.TARGET_OVERLAP,
-            f"{rival.location}: DeploymentTarget {rival.name} publishes to {rival.publication.revision}, so the "
-            f"ApplicationSet of the previews of DeploymentTarget {original} would take over its Applications.",
-            f"give DeploymentTarget {original} a separate branch in `spec.publication.revision`",
-            location=rival.location,
-        )
-    first, second = (
-        repr(target.publication.prefix) if target.publication.prefix else "the root" for target in (one, other)
-    )
-    return NylError(
-        Code.TARGET_OVERLAP,
-        f"{other.location}: DeploymentTarget {other.name} publishes to {second} of {other.publication.revision}, "
-        f"which overlaps {first} of DeploymentTarget {one.name} ({one.location}) in the same repository.",
-        "change the `pathPrefix`, `revision` or repository in one target's `spec.publication`",
-        location=other.location,
-    )

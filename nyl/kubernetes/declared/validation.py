@@ -27,7 +27,8 @@ from nyl.kubernetes.declared.cluster_routes import SharedContext, has_same_name_
 from nyl.kubernetes.declared.declarations import Declarations, collect_declarations
 from nyl.kubernetes.declared.group_releases import GroupRelease, empty_groups, empty_selector, group_releases
 from nyl.kubernetes.declared.groups import render_groups
-from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target, overlapping_targets
+from nyl.kubernetes.declared.overlaps import overlapping_targets
+from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target
 from nyl.kubernetes.inputs.bindings import BindingContext
 from nyl.kubernetes.inputs.checks import check_statically
 from nyl.kubernetes.model.layout import release_folder

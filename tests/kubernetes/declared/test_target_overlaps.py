@@ -6,7 +6,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.kubernetes.declared.targets import overlapping_targets
+from nyl.kubernetes.declared.overlaps import overlapping_targets
 from nyl.kubernetes.model.resources import DeploymentTarget, Publication
 from nyl.project.resources import RepositoryLocation
 from tests.support.kubernetes.project import PROJECT, TARGET
