@@ -23,8 +23,9 @@ from nyl.kubernetes.expansion.helm import program_identity
 from nyl.kubernetes.inputs.sources import CarryFiles
 from nyl.kubernetes.sources.captured_trees import CapturedTrees, GitTrees
 from nyl.kubernetes.sources.download_readers import Vendored
-from nyl.kubernetes.sources.downloads import DownloadCache, DownloadReader, GitFiles
+from nyl.kubernetes.sources.downloads import DownloadCache, DownloadReader
 from nyl.kubernetes.sources.filtered_files import rejecting_filtered
+from nyl.kubernetes.sources.git_files import GitFiles
 from nyl.kubernetes.sources.vendor import Snapshot
 from nyl.project.config import VendorConfig, VendorMode
 from nyl.project.files.trees import CommitTree, WholeTree, WorktreeTree

@@ -25,7 +25,8 @@ from nyl.kubernetes.expansion.helm import Helm
 from nyl.kubernetes.expansion.local_charts import FoundChart, git_chart, local_chart
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.repositories import ChartRepositories, download_error
-from nyl.kubernetes.sources.downloads import CHART, DownloadReader, GitFiles, manifest_key
+from nyl.kubernetes.sources.downloads import CHART, DownloadReader, manifest_key
+from nyl.kubernetes.sources.git_files import GitFiles
 
 if TYPE_CHECKING:
     import requests

@@ -41,7 +41,8 @@ from nyl.kubernetes.expansion.kustomize_files import (
 from nyl.kubernetes.expansion.local_charts import pinned_commit
 from nyl.kubernetes.expansion.tree_reader import TreeReader
 from nyl.kubernetes.model.manifests import digest_of
-from nyl.kubernetes.sources.downloads import KUSTOMIZATION, MANIFEST, DownloadReader, GitFiles
+from nyl.kubernetes.sources.downloads import KUSTOMIZATION, MANIFEST, DownloadReader
+from nyl.kubernetes.sources.git_files import GitFiles
 from nyl.project.files.paths import local_path
 from nyl.project.files.trees import WholeTree
 

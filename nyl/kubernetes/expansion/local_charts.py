@@ -15,7 +15,7 @@ from nyl.kubernetes.expansion.chart_archives import CHART_FILE, ChartContent, un
 from nyl.kubernetes.expansion.chart_references import ChartOrigin, ChartReference
 from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.tree_reader import TreeReader
-from nyl.kubernetes.sources.downloads import GitFiles
+from nyl.kubernetes.sources.git_files import GitFiles
 from nyl.project.files.paths import local_path
 
 ARCHIVES = (".tgz", ".tar.gz")

@@ -32,7 +32,8 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.git.repository import Repository
 from nyl.kubernetes.model.resources import DeploymentTarget, ReleaseAddress
 from nyl.kubernetes.sources.download_readers import Direct
-from nyl.kubernetes.sources.downloads import DownloadReader, GitFiles
+from nyl.kubernetes.sources.downloads import DownloadReader
+from nyl.kubernetes.sources.git_files import GitFiles
 from nyl.project.files.paths import ancestor_directories, local_file, local_path, regular_file
 from nyl.project.files.trees import WholeTree
 from nyl.project.resources import RepositoryLocation

@@ -15,7 +15,8 @@ from nyl.git.repository import Repository
 from nyl.kubernetes.expansion.expander import Expander
 from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContext, ExpansionProject
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.sources.downloads import DownloadCache, GitFiles
+from nyl.kubernetes.sources.downloads import DownloadCache
+from nyl.kubernetes.sources.git_files import GitFiles
 from tests.project.repositories import commit_all, new_repository
 from tests.support.environment import clean_environment
 from tests.support.kubernetes.charts import MemoryTree

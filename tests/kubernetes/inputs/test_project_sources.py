@@ -13,7 +13,8 @@ from nyl.git.objects import ObjectReader
 from nyl.git.worktree.status import worktree_changes
 from nyl.kubernetes.inputs.sources import CarryFiles, GitLock, ProjectSources, SourceFile
 from nyl.kubernetes.sources.download_readers import Direct, Vendored
-from nyl.kubernetes.sources.downloads import DownloadReader, GitFiles
+from nyl.kubernetes.sources.downloads import DownloadReader
+from nyl.kubernetes.sources.git_files import GitFiles
 from nyl.kubernetes.sources.vendor import Snapshot
 from nyl.project.files.trees import CommitTree, WorktreeTree
 from nyl.project.resources import RepositoryLocation

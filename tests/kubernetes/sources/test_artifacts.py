@@ -7,7 +7,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.kubernetes.sources.downloads import GitFiles
+from nyl.kubernetes.sources.git_files import GitFiles
 from tests.git.building import Scene
 
 LOCK = "staging platform/web/tier"
