@@ -1,13 +1,6 @@
 """The types of a project's resources: the YAML documents that declare Environments, Policies and so on.
 
-Loading a project takes two steps, and this module has the result types of both:
-
-1. Each file is parsed separately into a `FileRecord`, which is cached and contains the other `...Record` types.
-2. The records of all files are combined into types such as `Environment` and `PromotionPath`. A field that refers to a
-   repository, by name or by URL, becomes a `RepositoryLocation` through `resolve_repository`.
-
-A resource's *envelope* is its `apiVersion`, `kind` and `metadata`. It is always plain YAML, whereas the `spec` of some
-kinds is a template that is rendered later.
+Loading builds them from the records of all files, whose types are in `file_records.py`.
 """
 
 from collections.abc import Mapping
@@ -17,9 +10,8 @@ from typing import Any
 
 from msgspec import Struct, to_builtins
 
-from nyl.core.codes import Code
-from nyl.core.diagnostics import Location, NylError
-from nyl.core.text import suggest
+from nyl.core.diagnostics import Location
+from nyl.project.repositories import RepositoryLocation
 
 RESOURCES = "gitops.nyl/v1"
 """The `apiVersion` of Environments, GitRepositories, PromotionPaths and Policies."""
@@ -45,75 +37,6 @@ _RESERVED_DOMAINS = ("gitops.nyl", "k8s.nyl")
 PREVIEW_REFS = "refs/nyl-previews/"
 """The prefix of each preview's state ref."""
 
-_OWN_REPOSITORY = ""
-"""Identifies the project's repository when it has no URL."""
-
-
-class ResourceRecord(Struct, frozen=True, array_like=True):
-    """A non-unit resource and its first line number."""
-
-    kind: str
-    document: Mapping[str, Any]
-    line: int
-
-    @property
-    def name(self) -> str:
-        """The resource's name."""
-        return str(self.document["metadata"]["name"])
-
-
-class UnitRecord(Struct, frozen=True, array_like=True):
-    """A unit's envelope and the position of its spec."""
-
-    api_version: str
-    kind: str
-    name: str
-    labels: Mapping[str, str]
-    line: int
-    index: int
-    """The document's zero-based position in the file."""
-    spec_line: int
-    spec_digest: str
-    templated: bool
-
-
-class GroupRecord(Struct, frozen=True, array_like=True):
-    """An ApplicationGroup's envelope and its spec text, including the `spec:` key."""
-
-    name: str
-    labels: Mapping[str, str]
-    line: int
-    spec: str
-    spec_line: int
-
-
-class ReleaseRecord(Struct, frozen=True, array_like=True):
-    """The parts of a Release that are not a template: its envelope, and `spec.inputs` or None."""
-
-    document: Mapping[str, Any]
-    inputs: Any
-    line: int
-    index: int
-    """The document's zero-based position in the file."""
-
-    @property
-    def name(self) -> str:
-        """The Release's name."""
-        return str(self.document["metadata"]["name"])
-
-
-class FileRecord(Struct, frozen=True, array_like=True):
-    """The documents of one file."""
-
-    resources: tuple[ResourceRecord, ...] = ()
-    units: tuple[UnitRecord, ...] = ()
-    foreign: tuple[str, ...] = ()
-    """The file's unknown API versions, which an installed driver may provide. `(LFS_POINTER,)` for a file in LFS."""
-    groups: tuple[GroupRecord, ...] = ()
-    releases: tuple[ReleaseRecord, ...] = ()
-    has_mistyped: bool = False
-    """Whether a document seems meant for nyl, but has a typo in its envelope."""
-
 
 class DriftRepair(StrEnum):
     """How a reconcile handles a drifted unit."""
@@ -138,18 +61,6 @@ class EnvironmentSource(Struct, frozen=True):
         if self.revision is None or self.commit is not None or self.promotion_path is not None:
             return None
         return self.revision.removeprefix("refs/heads/")
-
-
-class RepositoryLocation(Struct, frozen=True):
-    """A repository's fetch URL and optional push URL."""
-
-    url: str
-    publish_url: str | None = None
-
-    @property
-    def pushed_to(self) -> str:
-        """The effective push URL."""
-        return self.publish_url or self.url
 
 
 class StateLocation(Struct, frozen=True):
@@ -184,14 +95,6 @@ class Admission(Struct, frozen=True):
 
     passthrough: tuple[str, ...] = ("*",)
     secrets: tuple[str, ...] = ("*",)
-
-
-class GitRepository(Struct, frozen=True):
-    """A named repository of the project."""
-
-    name: str
-    repository: RepositoryLocation
-    location: Location
 
 
 class Environment(Struct, frozen=True):
@@ -342,65 +245,3 @@ def is_reserved(api_version: str) -> bool:
 def environment_attestations(document: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the attestation names that a merged or stored Environment document declares."""
     return tuple(document.get("spec", {}).get("attestations", ()))
-
-
-def resolve_repository(
-    value: Mapping[str, Any], repositories: Mapping[str, GitRepository], location: Location | None = None
-) -> RepositoryLocation | None:
-    """Resolve a mapping's `repositoryRef` or `repository` field. Return None if it has neither.
-
-    Raises NYL-REPOSITORY-UNKNOWN, NYL-URL-REFUSED, or NYL-RESOURCE-INVALID if it has both.
-    """
-    prefix = f"{location}: " if location else ""
-    reference = value.get("repositoryRef")
-    inline = value.get("repository")
-    if reference is not None and inline is not None:
-        message = f"{prefix}`repositoryRef` and `repository` are mutually exclusive."
-        raise NylError(Code.RESOURCE_INVALID, message, "remove one of the two fields", location=location)
-    if reference is not None:
-        return named_repository(str(reference["name"]), repositories, location)
-    if inline is not None:
-        return repository_location(inline, location)
-    return None
-
-
-def named_repository(
-    name: str, repositories: Mapping[str, GitRepository], location: Location | None
-) -> RepositoryLocation:
-    """Look up a GitRepository by name. Raises NYL-REPOSITORY-UNKNOWN."""
-    if name not in repositories:
-        prefix = f"{location}: " if location else ""
-        message = f"{prefix}`repositoryRef` refers to GitRepository {name}, which is not declared."
-        fix = suggest(name, repositories, "GitRepository")
-        raise NylError(Code.REPOSITORY_UNKNOWN, message, fix, location=location)
-    return repositories[name].repository
-
-
-def repository_location(value: Mapping[str, Any], location: Location | None) -> RepositoryLocation:
-    """Read and validate `repoURL` and `publishURL`. Raises NYL-URL-REFUSED."""
-    publish = value.get("publishURL")
-    _check_url(value["repoURL"], location)
-    if publish is not None:
-        _check_url(publish, location)
-    return RepositoryLocation(value["repoURL"], publish)
-
-
-def spellings(repository: RepositoryLocation | None, own_url: str | None) -> frozenset[str]:
-    """Return a repository's normalized fetch and push URLs. Two locations with a URL in common are the same repository.
-
-    If `repository` is None, it is the project's repository, whose URL is `own_url`.
-    """
-    from nyl.git.config import comparable_url
-
-    if repository is None:
-        return frozenset({comparable_url(own_url) if own_url else _OWN_REPOSITORY})
-    return frozenset(comparable_url(url) for url in (repository.url, repository.pushed_to))
-
-
-def _check_url(url: str, location: Location | None) -> None:
-    from nyl.git.refs import check_url
-
-    try:
-        check_url(url)
-    except NylError as error:
-        raise error.at(location) from None

@@ -6,7 +6,7 @@ from typing import Any, Protocol
 
 from nyl.core.diagnostics import Location, NylError
 from nyl.project.loading.discovery import Project
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 from nyl.units.driver import Driver, ResolvedUnit
 from nyl.units.source_project import SourceProject
 

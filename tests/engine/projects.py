@@ -21,7 +21,8 @@ from nyl.engine.prepare.source_fields import UnitSources
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
-from nyl.project.resources import Environment, GitRepository, RepositoryLocation
+from nyl.project.repositories import GitRepository, RepositoryLocation
+from nyl.project.resources import Environment
 from nyl.units.commands.driver import CommandDriver
 from nyl.units.inputs import InputFiles, Inputs, SourceField
 from tests.engine.builders import check, environment, unit

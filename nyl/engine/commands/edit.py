@@ -25,7 +25,8 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.project.editing import source_locks
 from nyl.project.editing.resources import Edit, Editable, EditedTree, apply_edit, creation_edit, deletion_edit
 from nyl.project.editing.source_locks import LockMove, PinnedField, SourceLock
-from nyl.project.resources import Environment, GitRepository
+from nyl.project.repositories import GitRepository
+from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit
 
 OPERATION = "update-source-locks"

@@ -22,7 +22,8 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.uncommitted_changes import commit_required_error
 from nyl.engine.prepare.units import CheckedUnit, declared_inputs
 from nyl.engine.prepare.workspace import Workspace
-from nyl.project.resources import Environment, GitRepository, named_repository
+from nyl.project.repositories import GitRepository, named_repository
+from nyl.project.resources import Environment
 from nyl.state.model.documents import SourceRecord
 from nyl.units.inputs import SourceField
 

@@ -18,7 +18,8 @@ from nyl.git.config import comparable_url
 from nyl.git.project_remote import own_place
 from nyl.git.refs import PushedRef, full_ref
 from nyl.git.repository import Repository
-from nyl.project.resources import PREVIEW_REFS, Environment, RepositoryLocation, spellings
+from nyl.project.repositories import RepositoryLocation, spellings
+from nyl.project.resources import PREVIEW_REFS, Environment
 from nyl.state.model.paths import StateRefs
 
 ALLOW_STATE_PUSH_VARIABLE = "NYL_ALLOW_STATE_PUSH"

@@ -33,7 +33,8 @@ from nyl.kubernetes.model.layout import INDEX_PATH
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.project.config import FILE_NAME
-from nyl.project.resources import Environment, ProjectIdentity, StateLocation, spellings
+from nyl.project.repositories import spellings
+from nyl.project.resources import Environment, ProjectIdentity, StateLocation
 from nyl.state.model.documents import Data
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.source_project import Incarnation

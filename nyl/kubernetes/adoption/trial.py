@@ -32,7 +32,7 @@ from nyl.kubernetes.rendering.jobs import BundleSource, FreshRelease, ReleaseJob
 from nyl.kubernetes.rendering.release import render_releases
 from nyl.kubernetes.rendering.remote_releases import expansion_project
 from nyl.project.files.trees import WholeTree
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 
 _YAML = (".yaml", ".yml", ".json")
 

@@ -29,10 +29,11 @@ from nyl.kubernetes.model.resources import (
     Publication,
     ReleaseDocument,
 )
+from nyl.project.file_records import ReleaseRecord
 from nyl.project.loading.discovery import Project
 from nyl.project.loading.kubernetes_records import KubernetesRecords
 from nyl.project.parsing.values import ValidatedResource
-from nyl.project.resources import GitRepository, ReleaseRecord, resolve_repository
+from nyl.project.repositories import GitRepository, resolve_repository
 
 _Document = Mapping[str, Any]
 _RESERVED_DIRECTORIES = (".git", ".github")

@@ -39,7 +39,7 @@ from nyl.kubernetes.model.resources import (
 )
 from nyl.project.files.paths import local_path
 from nyl.project.parsing.values import resource_error
-from nyl.project.resources import GitRepository, resolve_repository
+from nyl.project.repositories import GitRepository, resolve_repository
 
 GROUP_FILE_STEM = "_application-group"
 """A group declared in `shop/_application-group.yaml` has the default source directory `shop`."""

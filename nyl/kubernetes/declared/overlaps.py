@@ -11,7 +11,7 @@ from nyl.core.diagnostics import NylError
 from nyl.kubernetes.declared.targets import preview_template_name
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.model.tree import fold_path
-from nyl.project.resources import spellings
+from nyl.project.repositories import spellings
 
 
 def overlapping_targets(targets: Iterable[DeploymentTarget], own_url: str | None) -> Iterator[NylError]:

@@ -12,7 +12,7 @@ from nyl.kubernetes.inputs.bindings import ROOT
 from nyl.kubernetes.model.resources import DeploymentTarget, GroupDocument
 from nyl.project.editing.source_locks import SourceLock
 from nyl.project.loading.discovery import Project
-from nyl.project.resources import resolve_repository
+from nyl.project.repositories import resolve_repository
 
 _COMMIT = "/source/commit"
 

@@ -26,7 +26,7 @@ from nyl.kubernetes.inputs.sources import GitLock, UnitValues
 from nyl.kubernetes.model.resources import DeploymentTarget, ReleaseAddress, ReleaseDocument
 from nyl.project.loading.discovery import Project
 from nyl.project.parsing.values import ValidatedResource, resource_error
-from nyl.project.resources import GitRepository, resolve_repository
+from nyl.project.repositories import GitRepository, resolve_repository
 from nyl.project.units import REFERENCE_KEYS
 
 ROOT = "/spec/releaseInputs"

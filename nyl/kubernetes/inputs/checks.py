@@ -34,7 +34,7 @@ from nyl.kubernetes.inputs.reading import Bound, InputSource
 from nyl.kubernetes.model.resources import InputDeclaration, ReleaseAddress, ReleaseDocument
 from nyl.kubernetes.model.tree import fold_path
 from nyl.project.files.paths import ancestor_directories
-from nyl.project.resources import spellings
+from nyl.project.repositories import spellings
 
 _NYL_DIRECTORY = "_nyl"
 _MAX_NAME_BYTES = 255

@@ -36,7 +36,7 @@ from nyl.kubernetes.sources.downloads import DownloadReader
 from nyl.kubernetes.sources.git_files import GitFiles
 from nyl.project.files.paths import ancestor_directories, local_file, local_path, regular_file
 from nyl.project.files.trees import WholeTree
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 
 RESERVED = "@"
 """Prefix of index keys that are not paths."""

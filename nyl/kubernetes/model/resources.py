@@ -13,7 +13,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.diagnostics import Location
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 
 
 class ProjectManagement(StrEnum):

@@ -15,6 +15,7 @@ from nyl.core.cache import Cache
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.project.config import ProjectConfig
+from nyl.project.file_records import FileRecord
 from nyl.project.files.trees import ProjectTree
 from nyl.project.loading.environments import (
     build_environments,
@@ -27,15 +28,8 @@ from nyl.project.loading.environments import (
 from nyl.project.loading.kubernetes_records import KubernetesRecords, kubernetes_records
 from nyl.project.loading.resource_files import ParsedFiles, ResourceFiles
 from nyl.project.loading.unit_kinds import check_defaults, kinds_in_use
-from nyl.project.resources import (
-    Environment,
-    EnvironmentGroup,
-    EnvironmentTemplate,
-    FileRecord,
-    GitRepository,
-    Policy,
-    PromotionPath,
-)
+from nyl.project.repositories import GitRepository
+from nyl.project.resources import Environment, EnvironmentGroup, EnvironmentTemplate, Policy, PromotionPath
 from nyl.project.templating.units import Rendering, render_units
 from nyl.project.units import RenderedKind, UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable

@@ -13,6 +13,7 @@ from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.structs import replace
 from nyl.project.loading.group_defaults import merged_spec
 from nyl.project.loading.state_collisions import check_state_collisions
+from nyl.project.repositories import GitRepository, repository_location, resolve_repository
 from nyl.project.resources import (
     RESOURCES,
     Admission,
@@ -23,13 +24,10 @@ from nyl.project.resources import (
     EnvironmentSource,
     EnvironmentTemplate,
     EvidenceLevel,
-    GitRepository,
     Policy,
     PromotionPath,
     StateLocation,
     ValueSelector,
-    repository_location,
-    resolve_repository,
 )
 
 _Document = Mapping[str, Any]

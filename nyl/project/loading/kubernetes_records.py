@@ -10,8 +10,8 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.diagnostics import Location
+from nyl.project.file_records import FileRecord, GroupRecord, ReleaseRecord
 from nyl.project.parsing.kind_schemas import static_kinds
-from nyl.project.resources import FileRecord, GroupRecord, ReleaseRecord
 
 
 class KubernetesRecords(Struct, frozen=True):

@@ -18,9 +18,10 @@ from nyl import __version__
 from nyl.core.cache import Cache, CacheTable
 from nyl.core.diagnostics import Location, Problems
 from nyl.project.config import ProjectConfig
+from nyl.project.file_records import FileRecord
 from nyl.project.files.paths import excluded_directories
 from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
-from nyl.project.resources import BUILT_IN_API_VERSIONS, FORMAT, LFS_POINTER, FileRecord
+from nyl.project.resources import BUILT_IN_API_VERSIONS, FORMAT, LFS_POINTER
 from nyl.project.units import UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable, UnreadableCause
 

@@ -25,6 +25,7 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.core.pointers import get
 from nyl.core.text import without_nuls
 from nyl.git.trees import is_pointer
+from nyl.project.file_records import FileRecord, GroupRecord, ReleaseRecord, ResourceRecord, UnitRecord
 from nyl.project.parsing.envelope_scan import has_mistyped
 from nyl.project.parsing.envelopes import RawDocument, UnitText, decode, split_documents, split_unit
 from nyl.project.parsing.kind_schemas import (
@@ -52,11 +53,6 @@ from nyl.project.resources import (
     LFS_POINTER,
     RESOURCES,
     SAVED_RUN,
-    FileRecord,
-    GroupRecord,
-    ReleaseRecord,
-    ResourceRecord,
-    UnitRecord,
 )
 
 _RESERVED_OPTIONS = ("paths", "record", "changeGate", "coverage", "verifyArtifacts", "maxAttestationAge")

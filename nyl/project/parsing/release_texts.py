@@ -20,11 +20,12 @@ from typing import Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
+from nyl.project.file_records import ReleaseRecord
 from nyl.project.parsing.envelopes import RawDocument, split_unit
 from nyl.project.parsing.kind_schemas import resource_envelope_schema, resource_schema
 from nyl.project.parsing.template_tags import has_active_tags, has_template_tags
 from nyl.project.parsing.values import DocumentLines, parse_text, value_problems
-from nyl.project.resources import RELEASES, ReleaseRecord
+from nyl.project.resources import RELEASES
 
 _INPUTS_FIX = "remove the template tags from `spec.inputs`; set per-target values in the target's `spec.releaseInputs`"
 _INPUTS_KEY = re.compile(r"""[ ]*(?:inputs|"inputs"|'inputs')[ \t]*:(?=\s|$)""")

@@ -20,7 +20,8 @@ from nyl.engine.prepare.source_projects import SourceProjects
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.kubernetes.model.resources import Publication
-from nyl.project.resources import Admission, Environment, EnvironmentSource, RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
+from nyl.project.resources import Admission, Environment, EnvironmentSource
 from tests.engine.projects import workspace
 from tests.support.worlds import declarations
 from tests.support.worlds.world import World

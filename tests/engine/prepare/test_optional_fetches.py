@@ -5,7 +5,7 @@ import socket
 from nyl.engine.prepare.publications import peek_publication
 from nyl.git.remote.optional_fetches import OptionalFetches
 from nyl.kubernetes.model.resources import Publication
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 from tests.engine.projects import workspace
 from tests.support.servers.http_git import serve
 from tests.support.worlds.world import World

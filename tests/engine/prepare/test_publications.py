@@ -7,7 +7,7 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.publications import commit_session, open_carry_files, open_publication, worktree_session
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession
 from nyl.kubernetes.model.resources import Publication
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 from tests.engine.projects import workspace
 from tests.engine.projects import workspace as open_workspace
 from tests.support.kubernetes.project import PROJECT

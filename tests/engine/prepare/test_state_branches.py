@@ -4,7 +4,8 @@ from nyl.core.codes import Code
 from nyl.engine.commands.validate import validate
 from nyl.engine.model.requests import Selection, ValidateRequest
 from nyl.engine.prepare.state_refs import StateBranches
-from nyl.project.resources import RepositoryLocation, StateLocation
+from nyl.project.repositories import RepositoryLocation
+from nyl.project.resources import StateLocation
 from nyl.state.model.paths import StateRefs
 from tests.engine.projects import planned, workspace
 from tests.support.worlds.publications import PublicationWorld

@@ -5,7 +5,8 @@ import pytest
 from nyl.core.codes import Code
 from nyl.engine.prepare.state_refs import may_store_state_at, mirror_push_error, state_push_error
 from nyl.git.refs import PushedRef
-from nyl.project.resources import RepositoryLocation, StateLocation
+from nyl.project.repositories import RepositoryLocation
+from nyl.project.resources import StateLocation
 from nyl.state.model.paths import StateRefs
 
 A, B = "a" * 40, "b" * 40

@@ -6,7 +6,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.kubernetes.model.resources import Destination, ProjectManagement
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 from tests.support.kubernetes.project import (
     CLUSTER,
     GROUP,

@@ -16,7 +16,7 @@ from nyl.kubernetes.model.resources import (
     NamespacePolicy,
     ResourcePolicy,
 )
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 from tests.support.kubernetes.project import PROJECT, PROJECT_DEFINITION, declarations
 
 HEAD = "apiVersion: k8s.gitops.nyl/v1\nkind: ApplicationGroup\nmetadata: {name: platform}\nspec:\n"

@@ -8,7 +8,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.kubernetes.declared.overlaps import overlapping_targets
 from nyl.kubernetes.model.resources import DeploymentTarget, Publication
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 from tests.support.kubernetes.project import PROJECT, TARGET
 from tests.support.kubernetes.session import Site
 

@@ -11,7 +11,7 @@ from nyl.kubernetes.inputs.declarations import declare
 from nyl.kubernetes.inputs.resolution import ResolvedInputs, resolve_inputs
 from nyl.kubernetes.inputs.sources import GitLock, SourceFile
 from nyl.kubernetes.model.resources import DeploymentTarget, Publication, ReleaseAddress, ReleaseDocument
-from nyl.project.resources import GitRepository, RepositoryLocation
+from nyl.project.repositories import GitRepository, RepositoryLocation
 
 DEPLOY = RepositoryLocation("https://git.example.com/team/deploy.git")
 STATE = RepositoryLocation("https://git.example.com/team/state.git")

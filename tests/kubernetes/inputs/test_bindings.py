@@ -18,7 +18,7 @@ from nyl.kubernetes.inputs.bindings import (
 )
 from nyl.kubernetes.inputs.sources import GitLock
 from nyl.project.parsing.kind_schemas import resource_schema
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 from tests.kubernetes.inputs.builders import COMMIT, STATE, WEB, context
 
 LOCK = {

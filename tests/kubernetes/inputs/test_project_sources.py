@@ -17,7 +17,7 @@ from nyl.kubernetes.sources.downloads import DownloadReader
 from nyl.kubernetes.sources.git_files import GitFiles
 from nyl.kubernetes.sources.vendor import Snapshot
 from nyl.project.files.trees import CommitTree, WorktreeTree
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 from tests.git.building import Scene
 from tests.kubernetes.inputs.builders import HeldState
 

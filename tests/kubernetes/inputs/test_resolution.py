@@ -12,7 +12,7 @@ from nyl.kubernetes.inputs.reading import InputSource
 from nyl.kubernetes.inputs.resolution import EffectiveInput, resolve_inputs
 from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import CarriedFile
-from nyl.project.resources import RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
 from tests.kubernetes.inputs.builders import (
     COMMIT,
     DEPLOY,

@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 from nyl.core.codes import Code
-from nyl.project.resources import Admission, DriftRepair, Environment, EnvironmentSource, RepositoryLocation
+from nyl.project.repositories import RepositoryLocation
+from nyl.project.resources import Admission, DriftRepair, Environment, EnvironmentSource
 from tests.project.builders import ENVIRONMENT, problems_of, project_of, the_problem
 
 REPOSITORY = """\
