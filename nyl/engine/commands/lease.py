@@ -21,7 +21,7 @@ from nyl.git.config import Identity
 from nyl.project.resources import StateLocation
 from nyl.state.model.coordination import Break, Lease
 from nyl.state.model.lease import unrecorded_breaks
-from nyl.state.model.paths import RunRefKind
+from nyl.state.model.refs import RunRefKind
 from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.errors import state_moved
 from nyl.state.store import StateStore

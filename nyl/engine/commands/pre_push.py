@@ -36,7 +36,7 @@ from nyl.project.config import FILE_NAME, ProjectConfig, load_config
 from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
 from nyl.project.loading.discovery import Discovery
 from nyl.project.units import RenderedUnit
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 from nyl.units.registry import DriverRegistry
 
 if TYPE_CHECKING:

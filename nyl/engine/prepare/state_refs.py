@@ -20,7 +20,7 @@ from nyl.git.refs import PushedRef, full_ref
 from nyl.git.repository import Repository
 from nyl.project.repositories import RepositoryLocation, spellings
 from nyl.project.resources import PREVIEW_REFS, Environment
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 
 ALLOW_STATE_PUSH_VARIABLE = "NYL_ALLOW_STATE_PUSH"
 """If this environment variable is 1, the pre-push hook skips both of its checks in this module."""

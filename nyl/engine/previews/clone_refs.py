@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from nyl.git.remote.namespaces import fetched_names, forget_fetched
 from nyl.git.repository import Repository
 from nyl.project.resources import PREVIEW_REFS, StateLocation
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 from nyl.state.model.snapshot import StateSnapshot
 
 

@@ -11,7 +11,7 @@ from nyl.core.text import enumerated, is_name
 from nyl.engine.prepare.states import States
 from nyl.project.config import FILE_NAME
 from nyl.project.resources import PREVIEW_REFS, StateLocation
-from nyl.state.model.paths import RunRefKind
+from nyl.state.model.refs import RunRefKind
 from nyl.state.storage.coordination import RefTips
 
 

@@ -25,7 +25,8 @@ from nyl.state.admin.commit_checks import CheckedHistory, check_history
 from nyl.state.admin.relations import LocatedDocument, relation_problems
 from nyl.state.model.commit_message import READ_DESIRED, READ_OBSERVED
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, Observation, ObservedUnit, StateRecord
-from nyl.state.model.paths import DESIRED_ROLES, OBSERVED_ROLES, FileRole, RunRefKind, StateFile
+from nyl.state.model.paths import DESIRED_ROLES, OBSERVED_ROLES, FileRole, StateFile
+from nyl.state.model.refs import RunRefKind
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage import codec
 from nyl.state.storage.access import StateAccess

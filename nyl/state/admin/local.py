@@ -16,7 +16,7 @@ from nyl.git.local_refs import list_refs
 from nyl.git.repository import Repository
 from nyl.state.model.coordination import Lease
 from nyl.state.model.lease import LeaseAssessment, LeaseAvailability, assess_lease, breaks_of
-from nyl.state.model.paths import RunRefKind, StateRefs
+from nyl.state.model.refs import RunRefKind, StateRefs
 from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips

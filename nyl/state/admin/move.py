@@ -19,7 +19,8 @@ from nyl.git.updates import RefUpdate
 from nyl.state.init import check_free, was_state_deleted
 from nyl.state.model.commit_message import format_transition
 from nyl.state.model.documents import StateRecord
-from nyl.state.model.paths import DESIRED_ROLES, OBSERVED_ROLES, FileRole, RunRefKind
+from nyl.state.model.paths import DESIRED_ROLES, OBSERVED_ROLES, FileRole
+from nyl.state.model.refs import RunRefKind
 from nyl.state.model.snapshot import StateSnapshot, Transition
 from nyl.state.storage import codec
 from nyl.state.storage.access import StateAccess

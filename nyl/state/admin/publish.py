@@ -26,7 +26,7 @@ from nyl.git.updates import RefUpdate
 from nyl.state.admin.local import LocalWork, check_no_active_local_run, commits_beyond, local_work
 from nyl.state.model.coordination import LeaseState
 from nyl.state.model.lease import breaks_of
-from nyl.state.model.paths import RunRefKind
+from nyl.state.model.refs import RunRefKind
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips
 from nyl.state.storage.errors import operation_cancelled

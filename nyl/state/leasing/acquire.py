@@ -34,7 +34,7 @@ from nyl.state.leasing.saved_runs import SavedRuns
 from nyl.state.model.coordination import Break, Lease, LeaseState, RunRecord, RunState
 from nyl.state.model.documents import Hold
 from nyl.state.model.lease import LeaseAssessment, LeaseAvailability, assess_lease, breaks_of, dead_runs
-from nyl.state.model.paths import RunRefKind
+from nyl.state.model.refs import RunRefKind
 from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips

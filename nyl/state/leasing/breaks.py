@@ -25,7 +25,7 @@ from nyl.state.leasing.acquire import RunRequest, take
 from nyl.state.leasing.grants import Grant, withdraw_quietly
 from nyl.state.model.coordination import Break, Lease, LeaseState, RunRecord, RunState
 from nyl.state.model.lease import breaks_of, dead_runs, is_live, successor
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips

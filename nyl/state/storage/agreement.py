@@ -28,7 +28,8 @@ from nyl.state.model.commit_message import (
     parse_transition,
     unit_results,
 )
-from nyl.state.model.paths import StatePaths, StateRefs
+from nyl.state.model.paths import StatePaths
+from nyl.state.model.refs import StateRefs
 from nyl.state.storage.reader import DocumentReader, StateDocuments
 
 RECENT_COMMITS = 200

@@ -20,7 +20,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.manual import MOVE_OR_REWRITE
 from nyl.core.sentences import Sentence, command
 from nyl.git.updates import RefStore
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 from nyl.state.storage.agreement import Disagreement
 from nyl.state.storage.coordination import move_command
 

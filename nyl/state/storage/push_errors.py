@@ -15,7 +15,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.manual import OUTAGE
 from nyl.git.remote.push_output import explain_push_failure
 from nyl.git.updates import PushResult, RefStatus
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 
 _IF_PROTECTED = f"; if only deployment jobs may write the state, see {OUTAGE}#protected-state-branches instead"
 _OTHER_LOCATION = (

@@ -28,7 +28,7 @@ from nyl.git.repository import Repository
 from nyl.git.shallow import FULL_DEPTH
 from nyl.git.updates import RefStore
 from nyl.state.model.commit_message import OPERATION, RUN_ID, parse_transition
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 from nyl.state.storage import history_errors
 
 _MARKERS = "refs/nyl-seen"

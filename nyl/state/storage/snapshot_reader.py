@@ -20,7 +20,7 @@ from nyl.core.structs import replace
 from nyl.git.worktree.snapshots import worktree_commit_of
 from nyl.state.model.documents import Hold
 from nyl.state.model.lease import dead_runs
-from nyl.state.model.paths import RunRefKind
+from nyl.state.model.refs import RunRefKind
 from nyl.state.model.renaming import with_stored_names
 from nyl.state.model.snapshot import Evidence, RunRef, StateSnapshot
 from nyl.state.storage.access import StateAccess

@@ -6,7 +6,7 @@ from nyl.engine.model.requests import Selection, ValidateRequest
 from nyl.engine.prepare.state_refs import StateBranches
 from nyl.project.repositories import RepositoryLocation
 from nyl.project.resources import StateLocation
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 from tests.engine.projects import planned, workspace
 from tests.support.worlds.publications import PublicationWorld
 from tests.support.worlds.world import World

@@ -7,7 +7,7 @@ from nyl.engine.prepare.state_refs import may_store_state_at, mirror_push_error,
 from nyl.git.refs import PushedRef
 from nyl.project.repositories import RepositoryLocation
 from nyl.project.resources import StateLocation
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 
 A, B = "a" * 40, "b" * 40
 DEV = StateRefs("dev", StateLocation(None, "refs/heads/state/dev", "refs/heads/state/seen", "", "refs/heads/locks"))

@@ -4,7 +4,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from nyl.project.resources import StateLocation
-from nyl.state.model.paths import FileRole, RunRefKind, StateFile, StatePaths, StateRefs, file_stem, name_of_stem
+from nyl.state.model.paths import FileRole, StateFile, StatePaths, file_stem, name_of_stem
+from nyl.state.model.refs import RunRefKind, StateRefs
 
 PATHS = StatePaths("envs/dev")
 

@@ -9,7 +9,7 @@ from nyl.core.clock import SystemClock
 from nyl.git.remote.remotes import Remote
 from nyl.git.repository import Repository
 from nyl.git.updates import PushResult, RefStatus
-from nyl.state.model.paths import StateRefs
+from nyl.state.model.refs import StateRefs
 from nyl.state.storage.coordination import move_command
 from nyl.state.storage.push_errors import push_refused
 from tests.state.worlds import LOCATION
