@@ -23,13 +23,13 @@ from nyl.core.diagnostics import Location
 from nyl.core.structs import replace
 from nyl.units.terraform.analysis.configuration import Module, is_local_source
 from nyl.units.terraform.analysis.file_reads import FileReads
+from nyl.units.terraform.analysis.functions import FUNCTIONS
 from nyl.units.terraform.analysis.repeats import Repeats, identity
 from nyl.units.terraform.analysis.syntax import TEMPLATE, Expression, HclBlock
 from nyl.units.terraform.analysis.values import (
     ANY,
     CLONE,
     FAILURE,
-    FUNCTIONS,
     Choice,
     Value,
     apply,

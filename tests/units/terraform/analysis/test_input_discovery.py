@@ -15,8 +15,8 @@ from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis import values
 from nyl.units.terraform.analysis.configuration import NOT_LITERAL, read_module
+from nyl.units.terraform.analysis.functions import FUNCTIONS
 from nyl.units.terraform.analysis.input_discovery import discover_inputs
-from nyl.units.terraform.analysis.values import FUNCTIONS
 
 A, B, C = "data/a.json", "data/b.json", "data/sub/c.txt"
 DATA = {A: "a", B: "b", C: "c", "README.md": ""}
