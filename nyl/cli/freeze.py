@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 import click
 
 from nyl.cli.lazy import examples
+from nyl.cli.shared.option_values import text_value
 from nyl.cli.shared.options import (
     author_option,
     optional_environment_option,
     output_option,
     reason_option,
     single_option,
-    text_value,
     wait_lease_option,
 )
 

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 import click
 
 from nyl.cli.lazy import examples
+from nyl.cli.shared.name_completion import unit_names
+from nyl.cli.shared.option_values import text_value
 from nyl.cli.shared.options import (
     author_option,
     local_option,
@@ -13,8 +15,6 @@ from nyl.cli.shared.options import (
     optional_environment_option,
     output_option,
     single_option,
-    text_value,
-    unit_names,
     wait_lease_option,
 )
 

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
+from nyl.cli.shared.option_values import text_value
 from nyl.cli.shared.options import (
     author_option,
     environment_option,
@@ -12,7 +13,6 @@ from nyl.cli.shared.options import (
     optional_environment_option,
     output_option,
     single_option,
-    text_value,
 )
 
 if TYPE_CHECKING:

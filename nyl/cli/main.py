@@ -125,7 +125,7 @@ def _report_files(words: list[str]) -> "list[Target]":
 
     import click
 
-    from nyl.cli.shared.options import target_value
+    from nyl.cli.shared.option_values import target_value
     from nyl.cli.shared.raw_arguments import named_reports, operation_name
 
     targets = []

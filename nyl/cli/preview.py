@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
+from nyl.cli.shared.option_values import text_value
 from nyl.cli.shared.options import (
-    SectionedCommand,
     allow_incomplete_option,
     author_option,
     concurrency_option,
     single_option,
-    text_value,
     unit_log_dir_option,
     wait_lease_option,
 )
 from nyl.cli.shared.run_options import approval_options, online_view_options
+from nyl.cli.shared.sectioned_command import SectionedCommand
 
 if TYPE_CHECKING:
     from nyl.cli.shared.invocation import View

@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING
 import click
 
 from nyl.cli.lazy import examples
+from nyl.cli.shared.name_completion import unit_names
+from nyl.cli.shared.option_values import text_value
 from nyl.cli.shared.options import (
-    SectionedCommand,
     author_option,
     local_option,
     optional_environment_option,
     output_option,
     single_option,
-    text_value,
-    unit_names,
     wait_lease_option,
 )
+from nyl.cli.shared.sectioned_command import SectionedCommand
 
 if TYPE_CHECKING:
     from nyl.core.exits import Exit

@@ -8,9 +8,10 @@ import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
 from nyl.cli.shared.default_environment import only_environment
+from nyl.cli.shared.name_completion import environment_names, unit_names
+from nyl.cli.shared.option_values import text_value
 from nyl.cli.shared.options import (
     author_option,
-    environment_names,
     environment_option,
     local_option,
     named_units_option,
@@ -20,8 +21,6 @@ from nyl.cli.shared.options import (
     selection_options,
     single_option,
     stored_output_option,
-    text_value,
-    unit_names,
     wait_lease_option,
     yes_option,
 )

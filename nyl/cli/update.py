@@ -5,7 +5,8 @@ from typing import TYPE_CHECKING
 import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
-from nyl.cli.shared.options import output_option, single_option, target_names
+from nyl.cli.shared.name_completion import target_names
+from nyl.cli.shared.options import output_option, single_option
 
 if TYPE_CHECKING:
     from nyl.core.exits import Exit

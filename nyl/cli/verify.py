@@ -6,15 +6,9 @@ from typing import TYPE_CHECKING
 import click
 
 from nyl.cli.lazy import examples
-from nyl.cli.shared.options import (
-    SectionedCommand,
-    author_option,
-    concurrency_option,
-    selection_options,
-    units_option,
-    wait_lease_option,
-)
+from nyl.cli.shared.options import author_option, concurrency_option, selection_options, units_option, wait_lease_option
 from nyl.cli.shared.run_options import view_options
+from nyl.cli.shared.sectioned_command import SectionedCommand
 
 if TYPE_CHECKING:
     from nyl.cli.shared.invocation import View

@@ -9,7 +9,7 @@ import click
 import pytest
 
 from nyl.cli.root import root
-from nyl.cli.shared.options import SectionedCommand
+from nyl.cli.shared.sectioned_command import SectionedCommand
 from tests.cli.test_main import nyl, warm
 from tests.support.process.commands import every_command
 from tests.support.worlds.world import World

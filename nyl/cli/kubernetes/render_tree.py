@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import click
 
 from nyl.cli.lazy import examples
-from nyl.cli.shared.options import SectionedCommand, output_option, report_option, single_option
+from nyl.cli.shared.options import output_option, report_option, single_option
+from nyl.cli.shared.sectioned_command import SectionedCommand
 from nyl.cli.shared.tree_options import TreeChoice, tree_options
 
 if TYPE_CHECKING:

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 from msgspec import Struct
 
-from nyl.cli.shared.options import single_option, target_names, with_options
+from nyl.cli.shared.name_completion import target_names
+from nyl.cli.shared.options import single_option, with_options
 
 if TYPE_CHECKING:
     from nyl.cli.shared.invocation import View

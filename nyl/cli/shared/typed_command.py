@@ -7,7 +7,7 @@ import shlex
 
 import click
 
-from nyl.cli.shared.options import typed_arguments
+from nyl.cli.shared.sectioned_command import typed_arguments
 from nyl.core.sentences import CommandLine
 
 

@@ -4,7 +4,8 @@ from pathlib import Path
 import click
 import pytest
 
-from nyl.cli.shared.options import SingleOption, duration_value, labels_value, selection
+from nyl.cli.shared.option_values import duration_value, labels_value
+from nyl.cli.shared.options import SingleOption, selection
 from nyl.cli.shared.raw_arguments import operation_name, report_kind, wants_json
 from nyl.core.exits import Exit
 from nyl.engine.model.requests import Selection
