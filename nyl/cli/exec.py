@@ -57,7 +57,8 @@ def command(
     change digest. The tool's output goes to stdout, and nyl's messages go to stderr.
     """
     from nyl.cli.shared.inert_output import ToolOutput, inert_output
-    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.invocation import run_leased
+    from nyl.cli.shared.view import View
     from nyl.core.streams import print_utf8, write_err
     from nyl.core.system import surroundings
     from nyl.engine.commands.exec import OPERATION, ExecRequest, exec_unit_tool
@@ -92,8 +93,9 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
     LOCK_ID is in the error of the run that found the state locked. First make sure that the lock's holder has stopped,
     because two applies at the same time can corrupt the state. The command fails while a nyl run executes the unit.
     """
-    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.force_unlock import OPERATION, force_unlock
 
     return run_leased(

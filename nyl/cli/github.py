@@ -29,8 +29,9 @@ def check_command(repository: str | None, server_url: str | None, output: str) -
     be read.
     """
     from nyl.action.setup.repository_check import OPERATION, check_repository, check_text
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.model.results import ReportKind
 
     return run_operation(

@@ -39,8 +39,9 @@ def show_command(environment: str, output: str) -> "Exit":
 
     This command is read-only and works even if the state is unreadable.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.lease import show_lease
     from nyl.engine.model.results import ReportKind
     from nyl.report.histories import lease_text
@@ -69,8 +70,9 @@ def break_command(
     the run is still alive, it can no longer write state. For an environment that is no longer declared, the default
     state refs are used.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.lease import break_lease
     from nyl.engine.model.results import ReportKind
 

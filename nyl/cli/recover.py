@@ -86,8 +86,9 @@ def command(
     _check_unit_options(units, retry=retry, accept=accept, reason=reason, abandon=abandon_teardown, unchanged=unchanged)
     if units and from_file is not None:
         raise click.UsageError("--from-file imports a whole run, so it cannot be combined with --unit.")
-    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.recover import (
         RecoverRequest,
         UnitDecision,

@@ -68,8 +68,9 @@ def init_command(
     Creates the first commit of both state refs, and prints their repository. Run this before the first reconcile. With
     several -e, or with -l, -g or --all, environments that are already initialized are skipped.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.state import initialize_state, initialize_states, reinitialize_state
     from nyl.engine.model.results import ReportKind
 
@@ -222,9 +223,10 @@ def delete_command(
 
     All units must be torn down or forgotten first.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.questions import asks_before_losses
+    from nyl.cli.shared.view import View
     from nyl.cli.signals import cancelling_signals
     from nyl.core.exits import Exit
     from nyl.core.process.cancellation import CancellationToken
@@ -273,8 +275,9 @@ def check_command(environment: str, output: str) -> "Exit":
 
     Lists all problems and exits 1 if there are any. Does not modify the state.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.state import check_state
     from nyl.engine.model.results import ReportKind
 
@@ -297,8 +300,9 @@ def publish_command(environment: str, wait_lease: timedelta | None, author: "Ide
     If the remote state has changed since, the next run imports the local results. It also imports those of interrupted
     local runs.
     """
-    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.local_state import publish_state
 
     return run_leased(
@@ -327,8 +331,9 @@ def reset_command(environments: tuple[str, ...], reason: str, author: "Identity 
 
     Prints the affected units and a local ref that keeps the discarded commits.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.local_state import reset_state
     from nyl.engine.model.results import ReportKind
 

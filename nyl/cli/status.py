@@ -41,8 +41,9 @@ def command(selected: "Selection", revision: str | None, output: str, targets: "
         selected = replace(selected, names=(only_environment(),))
     if revision is not None and len(selected.names) != 1:
         raise click.UsageError("--revision takes exactly one environment, named with -e.")
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.status import status
     from nyl.engine.model.requests import StatusRequest
     from nyl.engine.model.results import ReportKind

@@ -44,8 +44,9 @@ def cluster_command(name: str, context: str | None, output: str) -> "Exit":
     Sets kubeVersion and apiVersions in spec.kubernetes to the values that Argo CD passes to Helm charts. Formatting and
     comments are preserved. Requires kubectl, and does not change the cluster.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.model.results import ReportKind
     from nyl.engine.trees.cluster import OPERATION, update_cluster
 
@@ -74,8 +75,9 @@ def github_command(check_only: bool, force: bool, action: str | None, output: st
     nyl-reconcile.yml gains no workflows; `nyl init --github` adds them.
     """
     from nyl.action.setup.workflows import OPERATION, update_github, update_text
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.model.results import ReportKind
     from nyl.project.scaffold.action_reference import is_action_reference
     from nyl.project.scaffold.workflow_check import LOCAL_ACTION
@@ -101,8 +103,9 @@ def schemas_command(output: str) -> "Exit":
     one of them exists, prints the settings to add instead. Run this command after upgrading nyl, installing a driver
     or changing `[units]` in nyl.toml.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.model.results import ReportKind
 
     return run_operation(_update_schemas, ReportKind.OPERATION, View(Form(output), as_text=_schemas_text), _SCHEMAS)
@@ -124,8 +127,9 @@ def source_locks_command(names: tuple[str, ...], target: str | None, check_only:
     OWNER limits the update to Environments, EnvironmentGroups, units, ApplicationGroups and DeploymentTargets with that
     name. Formatting and comments are preserved.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.edit import OPERATION, update_source_locks
     from nyl.engine.model.results import ReportKind
 

@@ -26,8 +26,9 @@ def command(selected: "Selection", at: str | None, output: str, targets: "Sequen
 
     Lists all errors and exits 1 if there are any.
     """
-    from nyl.cli.shared.invocation import View, run_operation
+    from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.commands.validate import validate
     from nyl.engine.model.requests import ValidateRequest
     from nyl.engine.model.results import ReportKind

@@ -11,7 +11,7 @@ from nyl.cli.shared.run_options import view_options
 from nyl.cli.shared.sectioned_command import SectionedCommand
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.invocation import View
+    from nyl.cli.shared.view import View
     from nyl.core.exits import Exit
     from nyl.engine.model.requests import Selection
     from nyl.git.config import Identity

@@ -3,7 +3,8 @@
 import pytest
 
 from nyl.cli.shared import reviewed_runs
-from nyl.cli.shared.invocation import Finished, View
+from nyl.cli.shared.invocation import Finished
+from nyl.cli.shared.view import View
 from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.model.results import Result
 from nyl.engine.model.stops import Cause

@@ -49,8 +49,9 @@ def command(
     """
     if source_ref is not None and against != "source":
         raise click.UsageError("--source-ref requires --against source.")
-    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.trees.requests import Against, DiffTreeRequest
     from nyl.engine.trees.tree_diffs import DIFF, diff_tree
     from nyl.report.report_files import TargetForm

@@ -37,8 +37,9 @@ def command(
     Requires a clean working tree, except for carry files. Does not publish if the manifests are unchanged or another
     writer updates the branch concurrently.
     """
-    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.trees.commands import PUBLISH, publish_tree
     from nyl.engine.trees.requests import PublishTreeRequest
     from nyl.kubernetes.declared.session import RenderOptions

@@ -38,8 +38,9 @@ def command(
 
     Writes only changed files that the target owns. If files were edited outside nyl, lists them and fails.
     """
-    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.trees.commands import RENDER, render_tree
     from nyl.engine.trees.requests import RenderTreeRequest
     from nyl.report.trees import update_text

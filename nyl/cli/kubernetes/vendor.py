@@ -24,8 +24,9 @@ def command(check_only: bool, prune: bool, refresh: bool, output: str) -> "Exit"
 
     Set the directory under [vendor] in nyl.toml. Files that are already vendored are reused.
     """
-    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.trees.vendor import OPERATION, VendorRequest, vendor
 
     if check_only and refresh:

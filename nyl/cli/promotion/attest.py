@@ -79,8 +79,9 @@ def command(
     name passes. Exits 0 for both.
     """
     from nyl.action.github_run import on_trusted_checkout, reviewer_lookup
-    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.engine.model.requests import ApprovalChoice
     from nyl.engine.promotion.attest import AttestRequest, attest
     from nyl.engine.run.state_operations import StateOperation

@@ -18,8 +18,9 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from nyl.action.github_run import on_trusted_checkout, reviewer_lookup
-from nyl.cli.shared.invocation import Finished, View, perform, present, stopping_signals
+from nyl.cli.shared.invocation import Finished, perform, present, stopping_signals
 from nyl.cli.shared.questions import confirm, is_keyboard_taken
+from nyl.cli.shared.view import View
 from nyl.cli.signals import cancelling_signals
 from nyl.core.codes import Code
 from nyl.core.exits import Exit

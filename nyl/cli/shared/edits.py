@@ -2,8 +2,9 @@
 
 from collections.abc import Callable
 
-from nyl.cli.shared.invocation import View, run_operation
+from nyl.cli.shared.invocation import run_operation
 from nyl.cli.shared.output import Form
+from nyl.cli.shared.view import View
 from nyl.core.exits import Exit
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace

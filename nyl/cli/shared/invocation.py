@@ -13,25 +13,27 @@ and the last.
 
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from itertools import chain, count
 from typing import TYPE_CHECKING, TypeVar
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from nyl.action.github_run import on_trusted_checkout, reporting_approvers, require_supported_workflow, reviewer_lookup
 from nyl.cli.lazy import is_verbose
+from nyl.cli.shared.closing_lines import UNIT_RESULT_KINDS, has_failed_deployment, print_summary
 from nyl.cli.shared.diagnosis import diagnose
 from nyl.cli.shared.local_commands import local_diagnostics, local_report
 from nyl.cli.shared.options import works_locally
 from nyl.cli.shared.output import Form, emit
 from nyl.cli.shared.report_writing import check_targets
+from nyl.cli.shared.view import View
 from nyl.cli.signals import cancelling_signals
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
-from nyl.core.streams import kept_stdout, stdout_is_a_terminal, write_err, write_out
+from nyl.core.streams import kept_stdout, write_err
 from nyl.core.structs import replace
 from nyl.core.system import Surroundings, surroundings
 from nyl.core.tracing import hide_values
@@ -42,50 +44,14 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.approvers import ApproverLookup
 from nyl.report.plain_progress import Arrangement, PlainProgress
 from nyl.report.printed_warnings import PrintedWarnings
-from nyl.report.progress import Progress, ProgressMode, progress_view, streams_output
+from nyl.report.progress import Progress, progress_view, streams_output
 from nyl.report.report_files import Target
-from nyl.report.terminal import formatting_for, one_line
-from nyl.report.text import report_chunks, without_streamed_output
+from nyl.report.text import without_streamed_output
 
 if TYPE_CHECKING:
     from nyl.engine.run.state_operations import StateOperation
 
-_UNIT_RESULT_KINDS = (ReportKind.RECONCILE, ReportKind.TEARDOWN, ReportKind.VERIFY)
 _Request = TypeVar("_Request", ReconcileRequest, TeardownRequest)
-
-
-class View(Struct, frozen=True):
-    """How a command shows its progress and prints its report. `form` is the value of `-o`."""
-
-    form: Form = Form.TEXT
-    targets: Sequence[Target] = ()
-    """The files of the --report options."""
-    progress: ProgressMode = ProgressMode.PATIENT
-    """By default, progress appears only if the work is slow."""
-    unit_output: bool = True
-    """Whether the progress display shows the output of the units' tools, such as Terraform."""
-    as_text: Callable[[Report], str | Iterable[str]] = report_chunks
-    write: Callable[[str], None] = write_out
-    """Prints the report. `nyl exec` passes `write_err`, because stdout is reserved for the tool that it runs."""
-    environment: str | None = None
-    """The environment to report errors under."""
-    on_terminal: Callable[[Report], Iterable[str]] | None = None
-    """Replaces `as_text` on a terminal."""
-    summary: Callable[[Report], str] | None = None
-    """Returns the lines that follow the diagnostics on a terminal."""
-    holds_output: bool = False
-    """Whether a terminal shows a tool's output only if the tool fails. Plans set it, as their report has that text."""
-    is_data: bool = False
-    """Whether the text is data for a program, such as rendered manifests. Masking secrets would corrupt it."""
-    is_inert: bool = False
-    """Set by `nyl exec`, which makes GitHub Actions ignore lines such as `::error::` and forwards masks itself."""
-    printed: PrintedWarnings = field(default_factory=PrintedWarnings)
-    """The warnings that a terminal has shown. Copies of a view share it, so that a second report omits them."""
-
-    @property
-    def is_interactive(self) -> bool:
-        """Whether the report is text for a terminal."""
-        return self.form is Form.TEXT and stdout_is_a_terminal()
 
 
 class Finished(Struct, frozen=True):
@@ -210,7 +176,7 @@ def present(finished: Finished, kind: ReportKind, view: View) -> Exit:
         is_quiet=view.is_interactive and view.on_terminal is not None,  # omits warnings that repeat the report
         printed=view.printed if view.is_interactive else None,
     )
-    _print_summary(finished.report, kind, view, finished.environ)
+    print_summary(finished.report, kind, view, finished.environ)
     return exit_code
 
 
@@ -305,15 +271,11 @@ def _unit_groups() -> Arrangement:
 def _with_commit_details(report: Report, workspace: Workspace, view: View) -> Report:
     """Add the subjects, tags and authors of the report's commits, if its layout shows them."""
     is_for_html_page = report.activity is not None
-    if not (view.is_interactive or is_for_html_page or _has_failed_deployment(report)):
+    if not (view.is_interactive or is_for_html_page or has_failed_deployment(report)):
         return report
     from nyl.engine.prepare.facts import with_facts
 
     return with_facts(workspace, report)
-
-
-def _has_failed_deployment(report: Report) -> bool:
-    return any(section.incident for section in report.environments)
 
 
 def _public_variables(workspace: Workspace) -> Sequence[str]:
@@ -350,7 +312,7 @@ def _with_adapted_fixes(
 
 def _with_result_layout(view: View, kind: ReportKind) -> View:
     """Set the default terminal layout and summary of a reconcile, teardown or verify, unless `view` has a summary."""
-    if not view.is_interactive or view.summary is not None or kind not in _UNIT_RESULT_KINDS:
+    if not view.is_interactive or view.summary is not None or kind not in UNIT_RESULT_KINDS:
         return view
     from nyl.report.summaries import result_summary
     from nyl.report.terminal_layout import terminal_chunks
@@ -371,60 +333,3 @@ def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterabl
     from nyl.report.previews import preview_lines
 
     return chain(text, preview_lines(report))  # if `text` is a string, its characters are the chunks
-
-
-def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
-    """Print the text that follows the diagnostics: the commands that roll back a failed deployment, and a summary."""
-    if view.is_interactive and view.summary is not None:
-        from nyl.report.quiet import without_redundant_warnings
-        from nyl.report.terminal_layout import terminal_rollbacks
-
-        with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal
-            if rollbacks := terminal_rollbacks(report):
-                view.write(f"\n{rollbacks}")
-            if summary := view.summary(without_redundant_warnings(report)):
-                view.write(f"\n{summary}")
-        return
-    if view.form is Form.TEXT:
-        _log_closing_lines(report, kind, view, environ)
-
-
-def _log_closing_lines(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
-    """Print the rollback commands and the summary to stderr, because scripts read piped stdout."""
-    # The Action sets this variable for an operation without a plan, such as `hold`. A suggested command would bypass
-    # GitHub's required reviewers there. The job summary suggests a workflow instead.
-    may_suggest_commands = "NYL_ACTION_OPERATION" not in environ
-    if kind in _UNIT_RESULT_KINDS and view.progress is not ProgressMode.OFF:
-        if may_suggest_commands:
-            _log_rollback_commands(report)
-        _log_summary(report)
-    elif kind is ReportKind.STATUS:
-        _log_rollback_commands(report)
-    elif report.operation == "recover" and may_suggest_commands:
-        _log_recovery(report)
-
-
-def _log_summary(report: Report) -> None:
-    from nyl.report.summaries import result_summary
-
-    if summary := result_summary(report, with_advice=False):
-        write_err(f"\n{summary}")
-
-
-def _log_recovery(report: Report) -> None:
-    """Explain the output of a piped `nyl recover` in sentences. On a terminal, the report already has them."""
-    if stdout_is_a_terminal():
-        return
-    from nyl.report.operations import recovery_sentences
-
-    for sentence in recovery_sentences(report):
-        write_err(f"{one_line(sentence)}\n")
-
-
-def _log_rollback_commands(report: Report) -> None:
-    if not _has_failed_deployment(report):
-        return
-    from nyl.report.terminal_layout import rollbacks_text
-
-    if text := rollbacks_text(report):
-        write_err(f"\n{text}")

@@ -9,8 +9,9 @@ is the name that a JSON report gives to the command.
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
-from nyl.cli.shared.invocation import View, run_operation
+from nyl.cli.shared.invocation import run_operation
 from nyl.cli.shared.output import Form
+from nyl.cli.shared.view import View
 from nyl.core.exits import Exit
 from nyl.core.streams import stdout_is_a_terminal
 from nyl.engine.model.results import Facts, Report, ReportKind

@@ -14,7 +14,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from nyl.action.github_run import on_trusted_checkout, reporting_approvers, reviewer_lookup
-from nyl.cli.shared.invocation import Finished, View, perform, present
+from nyl.cli.shared.invocation import Finished, perform, present
+from nyl.cli.shared.view import View
 from nyl.cli.signals import cancelling_signals
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken

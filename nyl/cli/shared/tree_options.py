@@ -12,7 +12,7 @@ from nyl.cli.shared.name_completion import target_names
 from nyl.cli.shared.options import single_option, with_options
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.invocation import View
+    from nyl.cli.shared.view import View
     from nyl.engine.model.results import Report
     from nyl.engine.trees.requests import ReleaseRequest
     from nyl.kubernetes.declared.session import RenderOptions
@@ -129,8 +129,8 @@ def release_request(
 
 def text_view(output: str, targets: "Sequence[Target]") -> "View":
     """Return a view that prints `details.text`, escaping control characters on a terminal only."""
-    from nyl.cli.shared.invocation import View
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.view import View
     from nyl.core.streams import print_utf8, stdout_is_a_terminal
     from nyl.report.terminal import lines
 
