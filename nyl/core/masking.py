@@ -2,8 +2,8 @@
 
     Masker(["s3cret-42"]).mask("s3cret-42, in base64 czNjcmV0LTQy")  # "***, in base64 ***"
 
-A secret is masked in all its *forms*: the whole value and each line, in the encodings that tools print. The *members*
-of a JSON or HCL secret, which are the strings inside it, are masked too.
+A secret is masked in all its *forms*, such as base64, and so are its *members*, the strings inside a JSON or HCL
+secret. `secret_forms.py` lists both.
 
 `Masker` treats all its values as secrets. A unit's `DisplayMasker` also masks values that its outputs may contain.
 Suppose that a unit receives a password, and its tool prints it:
@@ -19,10 +19,9 @@ A *secret variable* is an environment variable that comes from a GitHub secret, 
 value is masked in text, but outputs may contain it. `secret_ranges` locates it in them, so that later jobs can mask it.
 
 Plan digests hash the text that a `Masker` returns, so changing its rules would invalidate saved plans and approvals.
-Put a new rule in `hidden_in_display`, which applies only to the text that people read.
+Put a new rule in `secret_forms.hidden_in_display`, which applies only to the text that people read.
 """
 
-import base64
 import json
 import re
 import threading
@@ -32,55 +31,35 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import cached_property, lru_cache
 from typing import Any
-from urllib.parse import quote, quote_plus, unquote
 from weakref import WeakSet
 
 from msgspec import Struct
 
 from nyl.core.canonical import canonical_json, digest
 from nyl.core.mask_commands import requested_masks
+from nyl.core.secret_forms import (
+    PASSWORD_PARAMETER,
+    SHORTEST_DISTINCTIVE,
+    SHORTEST_MASKED,
+    SHORTEST_RUNNER_VALUE,
+    URL_PASSWORD,
+    hidden_in_display,
+    likely_secrets,
+    member_forms,
+    secret_forms,
+    secret_texts,
+    url_passwords,
+    with_members,
+    without_whitespace,
+)
 from nyl.core.text_search import Finder
 
 MASK = "***"
-SHORTEST_MASKED = 4
-"""Shorter values are never masked, because that would hide ordinary text."""
-SHORTEST_RUNNER_VALUE = 6
-"""The minimum length for masking a `TF_VAR_*` value, or a line or member of a secret variable.
-
-If a secret variable's whole value is shorter, reports and `Masker.ranges` match it only as a whole word.
-"""
-
-_SHORTEST_DISTINCTIVE = 8
-"""A string of this length is unlikely to occur by chance."""
 _SHORTEST_NUMBER = 6
 _SHORTEST_WRAPPED = 16
 """A form of this length is also found if a tool has wrapped it across lines."""
-_BASE64_LINE_WIDTHS = (64, 76)
 _LINE_BREAK_WITH_INDENT = re.compile(r"((?:(?<![ \t])[ \t]+)?\r?\n[ \t]*)")
 """The lookbehind tries a run of spaces only from its start, and not again from each of its characters."""
-_PEM_BOUNDARY = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
-_LINE_ENDS = re.compile(r"\r\n|\r|\n")
-_URL_PASSWORD = re.compile(r"""(://[^\s/:@?#"']*:)([^\s/?#"]+)@(?!sha256:)""")
-"""Matches `://user:password@`, but not the tag in `oci://image:tag@sha256:...`."""
-_PASSWORD_PARAMETER = re.compile(r"""([?&;]password=)([^\s&;"']+)""", re.IGNORECASE)
-_GO_ESCAPES = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
-_STRING_LITERAL = re.compile(r'("(?:[^"\\]|\\.)*")(\s*[:=])?')
-"""A string in JSON or HCL. The second group matches the `:` or `=` after a key."""
-_PUBLIC_MEMBERS = re.compile(r'"(?:type|project_id|client_email|universe_domain)"\s*:\s*"[^"]*"')
-"""The fields of a Google Cloud key file that also appear in ordinary plans."""
-_PUBLIC_LINE = re.compile(rf"{_PEM_BOUNDARY.pattern}|(- )?[\w-]+:|apiVersion: v1|kind: Config")
-"""The lines of a PEM, YAML or kubeconfig file that also appear in ordinary plans."""
-_SETTING = re.compile(r'(- )?"?[a-z][A-Za-z_]{0,19}"?: (true|false|\d\d?)|apiVersion: v1|kind: Config')
-"""A line such as `replicas: 1`, which public files contain too. A key with digits or hyphens could be a password."""
-_LONG_TOKEN = re.compile(r"""(?<![^\s"])[\w.-]{100,}(?![^\s"])""")
-"""A word such as a JWT. Words with `/` are excluded, because a secret resource ID can end like a public one."""
-_TOKEN_END_LENGTH = 32
-_SECRET_NAME = re.compile(
-    r"(PASSWORD|PASSWD|TOKEN|APIKEY|SSHPASS|__AUTH)$"
-    r"|(^|_)(PASS|PWD|PAT|CREDENTIALS?|CREDS|DSN|WEBHOOK(_URL)?|CONNECTION_STRING|AUTH_CONFIG|KUBE_?CONFIG_DATA)$"
-    r"|_(KEY|CREDENTIALS)_(DATA|JSON|BASE64|B64)$",
-    re.IGNORECASE,
-)
 
 _maskers: "WeakSet[Masker]" = WeakSet()
 """Every masker that still exists, for `combined_masker`."""
@@ -222,7 +201,7 @@ class DisplayMasker(Masker):
         # Suppose that a secret is `pin: 4711`, and Terraform reports `4711` as sensitive. It must not be hashed.
         # Members are searched too, because JSON may escape their characters. Earlier values are checked again, because
         # `add` may have registered their secret since.
-        secrets = [text for secret in self.secrets._known.secrets for text in _with_members(secret)]
+        secrets = [text for secret in self.secrets._known.secrets for text in with_members(secret)]
         if secrets:
             hidden = Finder(self.portable._known.secrets)
             self.unhashable.add(*(value for secret in secrets for value in hidden.found_in(secret)))
@@ -274,46 +253,6 @@ def tool_masker(
     return masker
 
 
-def likely_secrets(variables: Mapping[str, str]) -> Iterator[str]:
-    """Yield the values whose names suggest a secret, except paths and short values, which are usually settings."""
-    for name, value in variables.items():
-        if _SECRET_NAME.search(name) and len(value) >= _SHORTEST_DISTINCTIVE and not value.startswith("/"):
-            yield value
-
-
-def secret_texts(values: Iterable[str], names: Collection[str] = ()) -> set[str]:
-    """Return the strings to mask for secret variables: their lines and members, also after decoding base64.
-
-    For `{"key": "s3cret-42"}`, these are the whole line and `s3cret-42`. Short lines and members are omitted, because
-    masking them would corrupt reports. So is any part of the `names`, such as `production` in `production-db`.
-    """
-    values = tuple(values)
-    lines: set[str] = set()
-    for value in values:
-        for document in (value, _base64_decoded(value)):
-            for text in _with_members(_PUBLIC_MEMBERS.sub("", document)):
-                lines.update(line.strip() for line in _LINE_ENDS.split(text))
-    long_lines = (line for line in lines if len(line) >= SHORTEST_RUNNER_VALUE and not _PUBLIC_LINE.fullmatch(line))
-    # Unlike a line or member, a whole value is masked even if it has only 4 or 5 characters.
-    short_values = (text for text in map(str.strip, values) if SHORTEST_MASKED <= len(text) < SHORTEST_RUNNER_VALUE)
-    return {text for text in (*long_lines, *short_values) if not any(text in name for name in names)}
-
-
-def hidden_in_display(texts: Iterable[str], secrets: Iterable[str]) -> set[str]:
-    """Return the strings to mask in text that people read. `texts` are the strings that were derived from `secrets`.
-
-    Settings such as `replicas: 1` are omitted, because masking them would hide the same line of public files.
-
-    The end of each long token is added, because pytest shortens a JWT to `eyJhbG...signature`. The start is not added,
-    because all JWTs of one issuer start alike.
-    """
-    hidden = {text for text in texts if not _SETTING.fullmatch(text)}
-    for secret in secrets:
-        for token in _LONG_TOKEN.findall(secret):
-            hidden |= {token, token[-_TOKEN_END_LENGTH:]}
-    return hidden
-
-
 def secret_ranges(values: Mapping[str, Any], secrets: Iterable[str]) -> dict[str, tuple[tuple[int, int], ...]]:
     """Return the start and end of each secret in each value's canonical JSON. Values without a secret are omitted.
 
@@ -348,17 +287,7 @@ def mask_urls(text: str) -> str:
     """Replace the password of every URL with `***`."""
     if "://" not in text:
         return text
-    return _PASSWORD_PARAMETER.sub(rf"\1{MASK}", _URL_PASSWORD.sub(rf"\1{MASK}@", text))
-
-
-def url_passwords(text: str) -> Iterator[str]:
-    """Yield the passwords of the URLs in a text, so that they can also be masked outside a URL.
-
-    Skip those that would hide ordinary words: short ones, `password`, and repeated ones as in `postgres:postgres@db`.
-    """
-    for _, password in (*_URL_PASSWORD.findall(text), *_PASSWORD_PARAMETER.findall(text)):
-        if len(password) >= _SHORTEST_DISTINCTIVE and text.count(password) == 1 and password.lower() != "password":
-            yield from {password, unquote(password)}
+    return PASSWORD_PARAMETER.sub(rf"\1{MASK}", URL_PASSWORD.sub(rf"\1{MASK}@", text))
 
 
 def has_url_password(value: Any) -> bool:
@@ -388,7 +317,7 @@ class RunnerValues:
         values: set[str] = set()
         for name, value in environ.items():
             if name.startswith("TF_VAR_") and not any(fnmatchcase(name, pattern) for pattern in patterns):
-                values.update(text for text in _with_members(value) if len(text.strip()) >= SHORTEST_RUNNER_VALUE)
+                values.update(text for text in with_members(value) if len(text.strip()) >= SHORTEST_RUNNER_VALUE)
         values.difference_update(names)
         values |= secret_texts(secrets, names)
         # A value such as `east` is masked only as a whole word, and so leaves `at least` intact.
@@ -479,15 +408,15 @@ class _SecretSet:
     @cached_property
     def distinctive(self) -> Finder:
         """Finds the forms that are too long to occur by chance. Those of members are excluded."""
-        return Finder(form for form in self._forms_without_members if len(form) >= _SHORTEST_DISTINCTIVE)
+        return Finder(form for form in self._forms_without_members if len(form) >= SHORTEST_DISTINCTIVE)
 
     @cached_property
     def _compact_finder(self) -> Finder:
-        return Finder(_without_whitespace(form) for form in self._forms if len(form) >= _SHORTEST_WRAPPED)
+        return Finder(without_whitespace(form) for form in self._forms if len(form) >= _SHORTEST_WRAPPED)
 
     @cached_property
     def _forms(self) -> list[str]:
-        forms: Collection[str] = self._forms_without_members.union(*map(_member_forms, self.secrets))
+        forms: Collection[str] = self._forms_without_members.union(*map(member_forms, self.secrets))
         if self._is_displayed:
             forms = hidden_in_display(forms, self.secrets)
         # Check the length of every form, because the last line of wrapped base64 can be a single letter.
@@ -495,12 +424,12 @@ class _SecretSet:
 
     @cached_property
     def _forms_without_members(self) -> frozenset[str]:
-        return frozenset[str]().union(*map(_secret_forms, self.secrets))
+        return frozenset[str]().union(*map(secret_forms, self.secrets))
 
     def mask_wrapped(self, text: str) -> str:
         """Mask long secrets split by newlines and indentation, preserving the line structure."""
         # Most texts have no such secret, and this check is much faster than splitting them into lines.
-        if self.longest < _SHORTEST_WRAPPED or not self._compact_finder.occurs_in(_without_whitespace(text)):
+        if self.longest < _SHORTEST_WRAPPED or not self._compact_finder.occurs_in(without_whitespace(text)):
             return text
         # Lines and line breaks alternate. Search the joined lines, and then mask each line's share of the matches.
         parts = _LINE_BREAK_WITH_INDENT.split(text)
@@ -522,29 +451,6 @@ def _secret_set(secrets: frozenset[str]) -> _SecretSet:
 
 def _whole_words(words: Iterable[str]) -> re.Pattern[str]:
     return re.compile(rf"(?<!\w)(?:{'|'.join(map(re.escape, words))})(?!\w)")
-
-
-def _base64_decoded(value: str) -> str:
-    """Return the text that a value encodes in base64, or '' if it encodes none."""
-    try:
-        return base64.b64decode(_without_whitespace(value), validate=True).decode()
-    except ValueError:
-        return ""
-
-
-def _with_members(value: str) -> Iterator[str]:
-    """Yield a value and its members. For `{"user": "alice"}`, the only member is `alice`."""
-    yield value
-    if value.lstrip().startswith(("[", "{")):
-        for match in _STRING_LITERAL.finditer(value):
-            literal, key_separator = match.groups()
-            if not key_separator:
-                with suppress(ValueError):  # the literal is not valid JSON
-                    yield json.loads(literal, strict=False)
-
-
-def _without_whitespace(text: str) -> str:
-    return text.encode("utf-8", "surrogatepass").translate(None, b" \t\r\n").decode("utf-8", "surrogatepass")
 
 
 def _mask_spans(line: str, offset: int, spans: deque[tuple[int, int]]) -> str:
@@ -588,64 +494,3 @@ def _children(value: Any) -> Iterable[Any]:
     if isinstance(value, dict):
         return value.values()
     return value if isinstance(value, list | tuple) else ()
-
-
-@lru_cache(maxsize=4096)
-def _secret_forms(secret: str) -> frozenset[str]:
-    """Return the encodings of a secret, of its lines, and of the URL passwords in it."""
-    lines = [line.strip() for line in _LINE_ENDS.split(secret) if not _PEM_BOUNDARY.fullmatch(line.strip())]
-    parts = {secret, secret.strip(), *lines, *url_passwords(secret)}
-    return frozenset(form for part in parts if len(part) >= SHORTEST_MASKED for form in _encodings(part))
-
-
-@lru_cache(maxsize=4096)
-def _member_forms(secret: str) -> frozenset[str]:
-    """Return the encodings of a secret's members, which tools print one by one.
-
-    They are masked, but `reveals` ignores them, because many members, such as account IDs, are not secret.
-    """
-    _, *members = _with_members(_PUBLIC_MEMBERS.sub("", secret))
-    lines = (line.strip() for member in members for line in (member, *_LINE_ENDS.split(member)))
-    long = {line for line in lines if len(line) >= _SHORTEST_DISTINCTIVE and not _PEM_BOUNDARY.fullmatch(line)}
-    return frozenset(form for line in long for form in _encodings(line))
-
-
-def _encodings(text: str) -> Iterator[str]:
-    import html  # Loads a large table, which a command without secrets does not need.
-
-    raw = text.encode("utf-8", "surrogatepass")
-    yield text
-    # Escaped as a JSON string, once or twice. Go's encoder also escapes `<`, `>` and `&`, and some encoders escape `/`.
-    for ascii_only in (True, False):
-        once = json.dumps(text, ensure_ascii=ascii_only)[1:-1]
-        yield once.replace("/", "\\/")
-        for inner in (once, once.translate(_GO_ESCAPES)):
-            twice = json.dumps(inner, ensure_ascii=ascii_only)[1:-1]
-            yield from (inner, twice, twice.translate(_GO_ESCAPES))
-        yield once.replace("${", "$${").replace("%{", "%%{")  # HCL
-    yield repr(text)[1:-1]
-    yield html.escape(text)
-    yield text.replace("'", "'\\''")  # in single quotes in a shell
-    for encoded in (quote(raw, safe=""), quote(raw), quote_plus(raw)):
-        yield encoded
-        yield re.sub("%[0-9A-F]{2}", lambda match: match[0].lower(), encoded)
-    yield raw.hex()
-    yield raw.hex().upper()
-    for standard in _base64_forms(raw):
-        yield standard
-        yield standard.replace("+", "-").replace("/", "_")  # URL-safe base64
-
-
-def _base64_forms(raw: bytes) -> Iterator[str]:
-    """Yield a secret's base64 as it appears inside longer encoded data, and the lines of its wrapped base64."""
-    # base64 encodes groups of 3 bytes, so the result depends on whether 0, 1 or 2 bytes precede the secret in a group.
-    for before in range(3):
-        encoded = base64.b64encode(bytes(before) + raw).decode("ascii")
-        # A character encodes 6 bits. Keep only the characters that do not depend on the surrounding bytes.
-        start = (before * 8 + 5) // 6
-        end = (before + len(raw)) * 8 // 6
-        yield encoded[start:end]
-    whole = base64.b64encode(raw).decode("ascii")[: len(raw) * 8 // 6]
-    for width in _BASE64_LINE_WIDTHS:
-        if len(whole) > width:
-            yield from (whole[start : start + width] for start in range(0, len(whole), width))

@@ -18,7 +18,8 @@ from operator import eq
 
 from msgspec import Struct
 
-from nyl.core.masking import MASK, SHORTEST_RUNNER_VALUE
+from nyl.core.masking import MASK
+from nyl.core.secret_forms import SHORTEST_RUNNER_VALUE
 from nyl.core.text import without_colours
 
 _VALUE = r'"(?:[^"\\\n]|\\.)*"|[\d*]+'

@@ -63,7 +63,7 @@ def is_tracing() -> bool:
 def hide_values(values: Iterable[str]) -> None:
     """Mask these secrets in the rest of the trace."""
     if is_tracing():
-        from nyl.core.masking import secret_texts
+        from nyl.core.secret_forms import secret_texts
 
         _secrets.update(secret_texts(values))
 

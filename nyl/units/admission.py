@@ -86,7 +86,7 @@ class Admitted:
 
         `secret_variables` are the runner's variables that come from GitHub secrets.
         """
-        from nyl.core.masking import SHORTEST_MASKED
+        from nyl.core.secret_forms import SHORTEST_MASKED
 
         fix = "use a longer value"
         if self.is_editable:

@@ -34,7 +34,7 @@ def proxy_credentials(variables: Mapping[str, str]) -> Iterator[str]:
     for name in PROXIES:
         login = variables.get(name, "").split("://", 1)[-1].rpartition("@")[0]
         if login.partition(":")[2]:
-            from nyl.core.masking import url_passwords
+            from nyl.core.secret_forms import url_passwords
 
             yield from (login, unquote(login), *url_passwords(f"http://{login}@"))
 

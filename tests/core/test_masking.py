@@ -13,15 +13,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nyl.core.masking import (
-    Masker,
-    RunnerValues,
-    likely_secrets,
-    located_secrets,
-    mask_address,
-    secret_ranges,
-    tool_masker,
-)
+from nyl.core.masking import Masker, RunnerValues, located_secrets, mask_address, secret_ranges, tool_masker
+from nyl.core.secret_forms import likely_secrets
 
 SECRET = "p@ss w/rd+\"'<é>"
 PEM = "-----BEGIN KEY-----\nMIIEvQIBADANBgkqhkiG9w0\n  4uJ8sT2bPq5rXvYw7ZkL\r\n-----END KEY-----\n"

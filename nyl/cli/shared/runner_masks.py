@@ -32,7 +32,7 @@ def mask_commands(values: Sequence[str], names: Collection[str]) -> list[str]:
 
     The runner drops a job output that contains a masked text, so masking `true` or `]` would stop a deployment.
     """
-    from nyl.core.masking import SHORTEST_RUNNER_VALUE, hidden_in_display, secret_texts
+    from nyl.core.secret_forms import SHORTEST_RUNNER_VALUE, hidden_in_display, secret_texts
     from nyl.github.actions import workflow_command
 
     texts = sorted(hidden_in_display(secret_texts(values, names), values))

@@ -15,7 +15,8 @@ from pathlib import Path
 from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
-from nyl.core.masking import DisplayMasker, likely_secrets
+from nyl.core.masking import DisplayMasker
+from nyl.core.secret_forms import likely_secrets
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.invocation import Invocation

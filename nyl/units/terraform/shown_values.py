@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from nyl.core.masking import SHORTEST_MASKED
+from nyl.core.secret_forms import SHORTEST_MASKED
 from nyl.units.terraform.sensitive import assignments, marked_parts
 
 _METADATA = re.compile(r"(^|_)(tags|tags_all|labels|annotations)$")
