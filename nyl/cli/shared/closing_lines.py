@@ -6,7 +6,6 @@ On a terminal, they are written like the report. Otherwise they go to stderr, be
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from nyl.cli.shared.output import Form
 from nyl.cli.shared.view import View
@@ -15,10 +14,6 @@ from nyl.core.streams import stdout_is_a_terminal, write_err
 from nyl.engine.model.results import Report, ReportKind
 from nyl.report.progress import ProgressMode
 from nyl.report.terminal import formatting_for, one_line
-
-if TYPE_CHECKING:
-    pass
-
 
 UNIT_RESULT_KINDS = (ReportKind.RECONCILE, ReportKind.TEARDOWN, ReportKind.VERIFY)
 

@@ -1,12 +1,9 @@
 """The class of the commands whose help lists their options in sections."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
-
-if TYPE_CHECKING:
-    pass
 
 _ARGUMENTS_META_KEY = "nyl.arguments"
 _COMMON_SECTION = "Options"

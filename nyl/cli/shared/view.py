@@ -1,7 +1,6 @@
 """How a command shows its progress and prints its report."""
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
@@ -12,9 +11,6 @@ from nyl.report.printed_warnings import PrintedWarnings
 from nyl.report.progress import ProgressMode
 from nyl.report.report_files import Target
 from nyl.report.text import report_chunks
-
-if TYPE_CHECKING:
-    pass
 
 
 class View(Struct, frozen=True):

@@ -7,11 +7,6 @@ import os
 import signal
 import weakref
 from itertools import count
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    pass
-
 
 CANCELLING_SIGNALS = tuple(number for number in signal.Signals if number.name in ("SIGINT", "SIGTERM", "SIGHUP"))
 """The signals that cancel a run on this platform."""
