@@ -15,10 +15,11 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.git.lfs import is_lfs_pointer
 from nyl.git.partial_clones import fetch_promised
 from nyl.git.process import Process, stop
 from nyl.git.repository import Repository
-from nyl.git.trees import TreeListing, is_pointer, list_tree
+from nyl.git.trees import TreeListing, list_tree
 
 _CHUNK_BYTES = 1 << 20
 _BLOB_PREFIX_BYTES = 1 << 12
@@ -215,7 +216,7 @@ def _hash_blob(stdout: BinaryIO, size: int) -> BlobFacts:
     first = True
     for chunk in _chunks(stdout, size):
         if first:
-            pointer = size < _LFS_POINTER_LIMIT_BYTES and is_pointer(chunk)
+            pointer = size < _LFS_POINTER_LIMIT_BYTES and is_lfs_pointer(chunk)
             first = False
         digest.update(chunk)
     return BlobFacts(digest.hexdigest(), pointer, size)

@@ -1,4 +1,4 @@
-"""List the files of Git trees compactly, and detect Git LFS pointers among them.
+"""List the files of Git trees compactly.
 
 `list_tree` reads a tree into one byte string, which has a record for each file and is sorted by path:
 
@@ -23,8 +23,6 @@ _SUBMODULE_MODE = b"160000 "
 _LINK_MODES = (b"120000 ", _SUBMODULE_MODE)
 _GLOB_SYNTAX = re.compile(r"\[.*\]|[*?[\\]", re.DOTALL)
 """Splits a pattern into its literal parts: `app/*/v[12].tf` has `app/`, `/v` and `.tf`."""
-
-_LFS_POINTER_START = b"version https://git-lfs.github.com/spec/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,11 +276,6 @@ def paths_under(files: Collection[str], paths: Iterable[str]) -> list[str]:
     """Return the files that are among the paths or under one of them."""
     wanted = set(paths) if files else set()
     return [file for file in files if file in wanted or not wanted.isdisjoint(map(str, PurePosixPath(file).parents))]
-
-
-def is_pointer(content: bytes) -> bool:
-    """Check whether the content starts like a Git LFS pointer."""
-    return content.startswith(_LFS_POINTER_START)
 
 
 class _Items(ItemsView[str, TreeEntry]):

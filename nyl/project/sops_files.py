@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
-from nyl.git.trees import is_pointer
+from nyl.git.lfs import is_lfs_pointer
 from nyl.project.secret_formats import secret_values
 from nyl.project.secrets import MERGE_CONFLICT, SOPS_MARKER
 
@@ -65,7 +65,7 @@ class SopsFile(Struct, frozen=True):
 
 def parse_sops_file(data: bytes, name: str) -> SopsFile:
     """Read a file in the format that SOPS chooses for its name. An invalid one has no entries."""
-    if is_pointer(data):
+    if is_lfs_pointer(data):
         return SopsFile(form=FileForm.OPAQUE)
     text = data.decode("utf-8-sig", errors="replace")
     values: dict[str, str] = {}

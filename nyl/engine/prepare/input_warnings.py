@@ -7,7 +7,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.engine.prepare.inputs import UnitCommits, raise_or_warn_about_lfs
 from nyl.engine.prepare.selected_inputs import InputSelection, skipped_submodules
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.git.trees import is_pointer
+from nyl.git.lfs import is_lfs_pointer
 from nyl.units.source_tree import SourceTree
 
 
@@ -15,8 +15,8 @@ def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceT
     """Raise NYL-SOURCE-INPUT for an input that is stored in Git LFS, or warn if the unit might never read it."""
     candidates = set(tree.filtered.lfs_files if tree.filtered else ())
     paths = [(source, file.path) for source, file in selection.files if file.path in candidates]
-    # `parse` applies `is_pointer` to each file, and caches the results under the given name.
-    pointers = tree.parse("lfs-pointer/1", {path for _, path in paths}, is_pointer)
+    # `parse` applies `is_lfs_pointer` to each file, and caches the results under the given name.
+    pointers = tree.parse("lfs-pointer/1", {path for _, path in paths}, is_lfs_pointer)
     return [raise_or_warn_about_lfs(unit, selection, source, path) for source, path in paths if pointers.get(path)]
 
 

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.trees import TreeEntry, is_pointer
+from nyl.git.lfs import is_lfs_pointer
+from nyl.git.trees import TreeEntry
 from nyl.project.files.trees import WholeTree
 
 _MAX_LINKS = 40
@@ -131,7 +132,7 @@ def read_regular_files(files: WholeTree, entries: Mapping[str, TreeEntry], title
             )
     contents = files.read_many(entries)
     for path, data in contents.items():
-        if is_pointer(data):
+        if is_lfs_pointer(data):
             raise NylError(
                 Code.SOURCE_INPUT,
                 f"{path} of {title} is a Git LFS pointer, not the file itself.",

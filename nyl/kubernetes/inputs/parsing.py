@@ -9,7 +9,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.text import text_problem
 from nyl.core.yaml.io import load_document
-from nyl.git.trees import is_pointer
+from nyl.git.lfs import is_lfs_pointer
 
 _MAX_DIGITS = 1_000
 _MAX_DEPTH = 200
@@ -22,7 +22,7 @@ def read_document(data: bytes, file: str, kept_as: str | None = None) -> Any:
     If the file will be published under another path, pass that as `kept_as`, and it selects the format instead.
     Raises NYL-YAML-INVALID for syntax errors, duplicate keys, non-finite numbers and multiple documents.
     """
-    if is_pointer(data):
+    if is_lfs_pointer(data):
         message = f"{file} is a Git LFS pointer, and its content is not in Git."
         raise NylError(Code.YAML_INVALID, message, "commit the file without Git LFS", location=Location(file))
     if (kept_as or file).endswith(".json"):

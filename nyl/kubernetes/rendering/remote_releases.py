@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from nyl.core.diagnostics import NylError, NylErrors, Problems
+from nyl.git.lfs import is_lfs_pointer
 from nyl.git.refs import without_credentials
-from nyl.git.trees import is_pointer
 from nyl.kubernetes.declared.declarations import remote_release_document
 from nyl.kubernetes.declared.group_releases import source_files
 from nyl.kubernetes.declared.session import RenderSession
@@ -95,7 +95,7 @@ class RemoteReleases:
                     UnreadableCause.SUBMODULE if entry.is_submodule else UnreadableCause.SYMLINK, path
                 )
         for path, data in _group_files(source.tree, group).items():
-            if is_pointer(data):
+            if is_lfs_pointer(data):
                 yield Unreadable.at_path(UnreadableCause.LFS, path)
             else:
                 yield from skipped_documents(data, path, BUILT_IN_API_VERSIONS)

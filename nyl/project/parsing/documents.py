@@ -24,7 +24,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.pointers import get
 from nyl.core.text import without_nuls
-from nyl.git.trees import is_pointer
+from nyl.git.lfs import is_lfs_pointer
 from nyl.project.file_records import FileRecord, GroupRecord, ReleaseRecord, ResourceRecord, UnitRecord
 from nyl.project.parsing.envelope_scan import has_mistyped
 from nyl.project.parsing.envelopes import RawDocument, UnitText, decode, split_documents, split_unit
@@ -86,7 +86,7 @@ class ParsedFile(Struct, frozen=True):
 
 def parse_file(data: bytes, file: str, api_versions: frozenset[str]) -> ParsedFile:
     """Parse a file's resources in the given API versions. A file that mentions none need not be valid YAML."""
-    if is_pointer(data):  # The content is in Git LFS. The marker `LFS_POINTER` records that it could not be read.
+    if is_lfs_pointer(data):  # The content is in Git LFS. The marker `LFS_POINTER` records that it could not be read.
         return ParsedFile(FileRecord(foreign=(LFS_POINTER,)), {}, ())
     if not _mentions_api_version(data, api_versions):
         # `has_mistyped` finds a document that was meant for nyl, such as one with `apiVersion: gitop.nyl/v1`.

@@ -21,7 +21,7 @@ from typing import Any
 
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.text import text_problem
-from nyl.git.trees import is_pointer
+from nyl.git.lfs import is_lfs_pointer
 from nyl.project.parsing.envelopes import RawDocument, decode, split_documents, split_unit
 from nyl.project.parsing.kind_schemas import kubernetes_kinds, resource_kinds, unknown_group_fix
 from nyl.project.parsing.values import parse_text
@@ -82,7 +82,7 @@ def has_mistyped(data: bytes, groups: frozenset[str]) -> bool:
 
 def encoding_problem(data: bytes) -> str | None:
     """Return a clause such as "it is stored in Git LFS", or None for plain YAML or JSON, even with syntax errors."""
-    if is_pointer(data):
+    if is_lfs_pointer(data):
         return "it is stored in Git LFS"
     if problem := text_problem(data):
         return problem.reason
@@ -112,7 +112,7 @@ def syntax_problem(data: bytes, before: bytes) -> str | None:
 
 def content_size(data: bytes) -> int:
     """Return a file's size in bytes, or the size of the content that an LFS pointer refers to."""
-    size = _POINTER_SIZE.search(data) if is_pointer(data) else None
+    size = _POINTER_SIZE.search(data) if is_lfs_pointer(data) else None
     return int(size[1]) if size else len(data)
 
 
