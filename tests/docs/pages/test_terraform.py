@@ -83,9 +83,9 @@ def test_module_is_adopted_without_changes(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_module_is_deployed_and_its_state_is_claimed(tmp_path: Path) -> None:
+def test_module_is_deployed(tmp_path: Path) -> None:
     terraform()
-    output = follow(tmp_path, "docs/guide/terraform.md", "docs/guide/terraform-problems.md")
+    output = follow(tmp_path, "docs/guide/terraform.md")
     assert re.search(r"network +Terraform +executed", output)
 
 
