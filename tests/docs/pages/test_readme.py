@@ -117,7 +117,7 @@ def reader(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Reader]:
 
 @pytest.mark.long
 def test_the_readme_deploys_migrates_comments_and_rolls_back(reader: Reader) -> None:
-    declare, deploy, migrate, install_hook, add_workflow, roll_back = steps("README.md")
+    resize, declare, deploy, migrate, install_hook, add_workflow, roll_back = steps("README.md")
 
     reader.paste(declare)
     assert "warning" not in reader.paste(deploy)
@@ -144,6 +144,10 @@ def test_the_readme_deploys_migrates_comments_and_rolls_back(reader: Reader) -> 
     assert reader.live("staging") == ("large", "release3")
     assert reader.git("ls-files", ".nyl") == ""
     assert reader.git("show", "HEAD:environments/live.tfvars") == "size = 3"
+
+    reader.resize("medium").commit()
+    reader.paste(resize)
+    assert reader.live("staging") == ("medium", "release3")
 
 
 def test_the_readme_installs_the_hook_in_a_fresh_clone(tmp_path: Path) -> None:
