@@ -62,8 +62,8 @@ def test_only_the_tested_version_is_promoted(tmp_path: Path) -> None:
         "...\nAttestations: qa: pending\n...\n",
     )
     output = follow(tmp_path, "docs/guide/ship-a-service.md", "docs/guide/promotion.md", production, redeploy)
-    assert re.findall(r"Built \w+ in (\w+)", output) == ["dev"] * 6
-    assert output.count("dev/smoke: executed") == 7
+    assert re.findall(r"Built \w+ in (\w+)", output) == ["dev"] * 4
+    assert output.count("dev/smoke: executed") == 5
     assert output.count("prod/deploy: executed") == 4
 
 

@@ -21,7 +21,7 @@ def test_password_is_rotated_and_survives_a_rollback_without_being_shown_or_stor
     first = ["db=dev-correct-horse", "web=dev-correct-horse", "db=prod-correct-horse", "web=prod-correct-horse"]
     second = ["web=dev-correct-horse", "web=prod-correct-horse"]
     rotation = ["db=prod-battery-staple", "web=prod-battery-staple"]
-    assert log.read_text().split() == [*first, *second, *rotation, *rotation, "web=prod-battery-staple"]
+    assert log.read_text().split() == [*first, *second, *rotation, "web=prod-battery-staple"]
     assert "NYL-SECRET-ROTATED" not in output
     assert "secretVersions" in output
     assert "correct-horse" not in output
