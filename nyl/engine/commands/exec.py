@@ -29,6 +29,7 @@ from nyl.core.tool_result import ToolResult
 from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.model.selectors import named_units
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
@@ -161,7 +162,7 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
         masked_arguments = tuple(context.masker.mask(argument) for argument in request.arguments)
         reason = context.masker.mask(request.reason)
         # This omits the ID of `terraform import`, which can be a secret.
-        stored_arguments = exec_repairs.stored_command(document.unit.kind, masked_arguments)
+        stored_arguments = exec_repairs.stored_command(traits_of(document.unit), masked_arguments)
         recorder = _RepairRecorder(workspace, document, stored_arguments, reason, units.source_commit)
         # `operate` takes the lease, writes the transition commit and releases the lease.
         report = operate(workspace, operation, recorder.record)

@@ -19,6 +19,7 @@ from nyl.engine.commands.incidents import open_history
 from nyl.engine.commands.run_import import operate_after_import
 from nyl.engine.model.requests import Restoration
 from nyl.engine.model.selectors import named_units, no_such_unit
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.invocation import Invocation
@@ -39,7 +40,7 @@ from nyl.engine.run.resolving import read_rotations
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation
 from nyl.git.config import Identity
 from nyl.git.worktree.snapshots import is_snapshot_ref
-from nyl.project.units import PUBLICATION_KIND, is_forward_only
+from nyl.project.units import is_forward_only
 from nyl.state.model.documents import DesiredUnit, Hold, LifecycleState
 from nyl.state.model.lease import dead_runs
 from nyl.state.model.snapshot import StateSnapshot
@@ -94,7 +95,7 @@ def choose_units(
 def _recorded_document(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
     if unit in snapshot.desired:
         return snapshot.desired[unit]
-    trees = [name for name, each in snapshot.desired.items() if each.unit.kind == PUBLICATION_KIND]
+    trees = [name for name, each in snapshot.desired.items() if traits_of(each.unit).publishes_manifests]
     if not trees:
         raise no_such_unit(snapshot.environment, unit, snapshot.desired)
     whole_tree = command("rollback", snapshot.environment, unit=trees[0] if len(trees) == 1 else "<publication>")

@@ -28,7 +28,7 @@ class AttestationReports(Struct, frozen=True):
         if unit is None or "attestations" not in unit.rendered.spec:
             return ()
         reports = declared_attestation_reports(
-            unit.rendered.spec, self.ledger.attestations.document_of(name), unit.rendered.kind
+            unit.rendered.spec, self.ledger.attestations.document_of(name), unit.traits
         )
         is_due = self._is_due(name, reports)
         needs_approval = needs_approval_to_rerun(unit)

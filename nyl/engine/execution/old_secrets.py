@@ -27,7 +27,7 @@ from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.rollback_holds import has_restored_version, restored_commit
 from nyl.engine.rules.rotations import OldSecret, Response, left_behind, withheld_keys
 from nyl.project.resources import EnvironmentSource
-from nyl.project.units import IMAGE_KIND, is_forward_only
+from nyl.project.units import is_forward_only
 from nyl.state.model.documents import ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import RecoveryPolicy
@@ -175,7 +175,7 @@ class OldSecrets:
         if desired is not None and desired.hold is not None and not can_run_held:
             return Response.HELD
         # An image build needs the secret only while it runs, and so does a migration, which has `forwardOnly: true`.
-        if unit.rendered.kind == IMAGE_KIND:
+        if not unit.traits.deploys_secrets:
             return Response.IGNORES
         is_safe_to_repeat = recovery_policy(unit, unit.rendered.spec) is RecoveryPolicy.CONVERGE
         if not is_safe_to_repeat:

@@ -114,6 +114,6 @@ def _receipt_status(name: str, resolution: Resolution, ledger: Ledger) -> str:
 
 def _status_attestations(unit: CheckedUnit, ledger: Ledger) -> tuple[AttestationReport, ...]:
     attestations = ledger.attestations.document_of(unit.name)
-    declared = declared_attestation_reports(unit.rendered.spec, attestations, unit.rendered.kind)
+    declared = declared_attestation_reports(unit.rendered.spec, attestations, unit.traits)
     reports = declared or undeclared_reports(ledger.observed_of(unit.name), ledger.snapshot)
     return tuple(replace(report, needs_approval=needs_approval_to_rerun(unit)) for report in reports)

@@ -24,7 +24,7 @@ from nyl.engine.execution.audit import used_approval
 from nyl.engine.execution.claims import ClaimGuard, Request
 from nyl.engine.execution.record_changes import input_changes_of
 from nyl.engine.execution.records import RunFacts
-from nyl.engine.prepare.units import CheckedUnit, is_terraform
+from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolution, Resolver
 from nyl.engine.rules.attempts import with_attempts, with_teardown_copy, without_start
@@ -204,7 +204,7 @@ class Executions(Struct, frozen=True):
         result = records.receipt_checkpoint(
             self.facts, started.unit, started.document, outcome, ended.began_at, ended.ended_at, approval
         )
-        if not is_terraform(started.unit.rendered):
+        if not started.unit.traits.has_terraform_state:
             return result
         # Other units may read this Terraform state. Record when its outputs last changed and when a resource was last
         # replaced, because those two facts decide whether the readers run again.

@@ -42,7 +42,7 @@ from nyl.engine.rules.stage_edits import UnitEdits, changed_fields, has_unplanne
 from nyl.engine.run.own_inputs import recorded_values, unit_version
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath
-from nyl.project.units import PUBLICATION_KIND, UnitAddress
+from nyl.project.units import UnitAddress
 from nyl.state.model.documents import ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import NotInitialized
@@ -118,7 +118,7 @@ class UnitChanges:
 
     def _edits_read_file(self, new: PreparedEnvironment, name: str) -> bool:
         """Return whether the pull request changes a file that a Command read outside its `spec.files`."""
-        if not new.units[name].is_script:
+        if not new.units[name].traits.reads_unlisted_files:
             return False
         observed = self._observed_units(new.name).get(name)
         reads = observed.receipt.reads if observed and observed.receipt else {}
@@ -155,7 +155,7 @@ class UnitChanges:
             deployed = _deployed_values(unit, snapshot)
         with_placeholders = _with_placeholders(unit, deployed)
         uses_placeholder = with_placeholders != deployed
-        if uses_placeholder and not _is_publication(unit):
+        if uses_placeholder and not unit.traits.publishes_manifests:
             return True  # Given a placeholder, its `fingerprint` command could read other files than in a run.
         before, after = (fingerprint_of(self._invocation, each, name, with_placeholders) for each in (old, new))
         return before != after
@@ -191,7 +191,7 @@ class UnitChanges:
         declared = set[Hashable]()
         if is_edited:
             declared = self._declared_edits(old, new, name)
-        has_manifests = _is_publication(old.units[name]) and _is_publication(new.units[name])
+        has_manifests = old.units[name].traits.publishes_manifests and new.units[name].traits.publishes_manifests
         if not has_manifests:
             return UnitEdits(declared)
         try:
@@ -291,10 +291,6 @@ def _input_files(prepared: PreparedEnvironment, name: str) -> Mapping[tuple[str,
     """Identify the content of each of a unit's files, by source field and path."""
     unit = prepared.units[name]
     return unit_version(unit.driver, unit.rendered.spec, prepared.inputs[name].record).files
-
-
-def _is_publication(unit: CheckedUnit) -> bool:
-    return unit.rendered.kind == PUBLICATION_KIND
 
 
 def _deployed_values(unit: CheckedUnit, snapshot: StateSnapshot | None) -> dict[str, Any]:

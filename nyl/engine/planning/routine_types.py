@@ -14,10 +14,11 @@ from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Report, UnitReport
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.loading.discovery import Project
-from nyl.project.units import TERRAFORM_KINDS, UnitAddress
+from nyl.project.units import UnitAddress
 from nyl.units.terraform.replacements import (
     ROUTINE_REPLACEMENTS,
     default_routine_types,
@@ -61,12 +62,12 @@ def _specs_on_branch(workspace: Workspace, branch: str) -> _Specs:
 
 
 def _terraform_specs(project: Project) -> _Specs:
-    if not any(unit.kind in TERRAFORM_KINDS for unit in project.units):
+    if not any(traits_of(unit).has_terraform_plan for unit in project.units):
         return {}
     specs = {}
     for name, environment in project.environments.items():
         for unit in project.render_adding(environment, Problems()).units.values():
-            if unit.kind in TERRAFORM_KINDS:
+            if traits_of(unit).has_terraform_plan:
                 specs[UnitAddress(unit.name, name)] = unit.spec
     return specs
 

@@ -16,6 +16,7 @@ from msgspec import Struct, field
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
+from nyl.engine.model.traits import DriverTraits
 from nyl.engine.prepare.content import MAIN, CommitContent, MatchedFile
 from nyl.engine.prepare.units import CheckedUnit, call_driver_hook
 from nyl.units.ignoring import IgnoreFileInvalid, IgnoreRules, ignore_rules
@@ -64,7 +65,7 @@ def select_inputs(
         if ignore_file is not None:
             selection.ignore_files.append((group.source, ignore_file))
             selection.warnings += _encoding_warnings(unit, tree_of(content), ignore_file.path)
-        for glob, matched in _match_globs(group, content, tree_of(content), ignore_file, unit.is_script).items():
+        for glob, matched in _match_globs(group, content, tree_of(content), ignore_file, unit.traits).items():
             paths_by_glob[group.source][glob] = tuple(file.path for file in matched)
             found.update((file.path, file) for file in matched)
 
@@ -86,11 +87,11 @@ def select_inputs(
 
 
 def _match_globs(
-    group: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None, is_script: bool
+    group: InputFiles, content: CommitContent, tree: SourceTree, ignore_file: MatchedFile | None, traits: DriverTraits
 ) -> dict[str, tuple[MatchedFile, ...]]:
     """Return each glob's files, without those that a later `!` glob excludes."""
     # An inline script has no file to list, but may have to exclude one that it reads.
-    only_excludes_reads = is_script and all(glob.startswith("!") for glob in group.globs)
+    only_excludes_reads = traits.reads_unlisted_files and all(glob.startswith("!") for glob in group.globs)
     matches: dict[str, tuple[MatchedFile, ...]] = {}
     for glob in group.globs:
         paths_to_remove = None if _lists_directories(group) else content.excluded_by(glob)

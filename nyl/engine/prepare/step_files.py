@@ -50,7 +50,10 @@ class StepFileComparison(Struct):
 
     def changes(self, recorded: DesiredUnit, document: DesiredUnit) -> StepChanges:
         """Compare two documents with the same execution key. An unavailable commit counts as unchanged."""
-        if not self.contents[document.unit.name].unit.is_script or recorded.source_commit == document.source_commit:
+        if (
+            not self.contents[document.unit.name].unit.traits.reads_unlisted_files
+            or recorded.source_commit == document.source_commit
+        ):
             return StepChanges()
         files = self._files(document)
         # Most steps name no file, and a shallow clone would have to fetch the recorded commit.

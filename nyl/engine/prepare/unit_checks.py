@@ -30,11 +30,12 @@ from nyl.engine.model.references import (
     unknown_producer_error,
     unreadable_producer_error,
 )
+from nyl.engine.model.traits import traits_of
 from nyl.engine.model.unit_graph import collect_cycles
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.project.resources import UNITS, Environment, PromotionPath
+from nyl.project.resources import Environment, PromotionPath
 from nyl.project.templating.units import check_moved_from
-from nyl.project.units import PUBLICATION_KIND, ApprovalBinding, DeletionPolicy, RenderedUnit, UnitAddress
+from nyl.project.units import ApprovalBinding, DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.units.admission import check_admission, secret_keys
 from nyl.units.completion import Expansion
 from nyl.units.driver import Capability, Driver
@@ -120,7 +121,7 @@ def _setting_errors(environment: Environment, unit: RenderedUnit, driver: Driver
     denied = check_admission(unit, environment.name, environment.admission, secret_keys(driver, unit.spec))
     if denied is not None:
         yield denied
-    if (unit.api_version, unit.kind) == (UNITS, PUBLICATION_KIND):
+    if traits_of(unit).publishes_manifests:
         yield from _preview_target_errors(environment, unit)
     if unit.approval is None and unit.deletion_policy is None:
         return

@@ -16,13 +16,12 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.model.references import PromotionReference, Reference, Requirement
 from nyl.engine.model.traits import DriverTraits, traits_of
 from nyl.project.templating.units import Rendering
-from nyl.project.units import SCRIPT_KIND, RenderedUnit, UnitAddress
+from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.units.admission import secret_keys
 from nyl.units.driver import Capability, Driver, RecoveryPolicy, ResolvedUnit
 from nyl.units.inputs import Inputs
 
 if TYPE_CHECKING:
-    from nyl.state.model.documents import UnitIdentity
     from nyl.units.source_analysis import AnalyzesSource, SourceAnalysis
     from nyl.units.source_project import SourceProject
 
@@ -75,11 +74,6 @@ class CheckedUnit(Struct, frozen=True):
         return frozenset({*self.rendered.secrets.values(), *secret_keys(self.driver, self.rendered.spec)})
 
     @property
-    def is_script(self) -> bool:
-        """Whether the unit is a Command, whose effects nyl cannot plan."""
-        return self.rendered.kind == SCRIPT_KIND
-
-    @property
     def traits(self) -> DriverTraits:
         """The traits of the unit's kind."""
         return traits_of(self.rendered)
@@ -123,8 +117,8 @@ def environment_dependencies(units: Iterable[CheckedUnit]) -> frozenset[str]:
     )
 
 
-def is_terraform(unit: "RenderedUnit | UnitIdentity") -> bool:
-    """Return whether a unit is of the kind Terraform or OpenTofu."""
+def is_terraform(unit: RenderedUnit) -> bool:
+    """Return whether a unit is of the kind Terraform or OpenTofu, for code that reads or runs its module."""
     return traits_of(unit).has_terraform_state
 
 

@@ -26,7 +26,7 @@ from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.ledger import Ledger
-from nyl.project.units import PUBLICATION_KIND, SCRIPT_KIND, UnitAddress
+from nyl.project.units import UnitAddress
 from nyl.state.model.documents import DesiredUnit
 
 
@@ -122,7 +122,7 @@ def _can_replace(unit: CheckedUnit, recorded: DesiredUnit) -> bool:
     rendered = unit.rendered
     if (rendered.api_version, rendered.kind) != (recorded.unit.api_version, recorded.unit.kind):
         return False
-    return rendered.kind != SCRIPT_KIND or "teardown" in rendered.spec
+    return not unit.traits.runs_scripts or "teardown" in rendered.spec
 
 
 def _corrected(
@@ -134,11 +134,11 @@ def _corrected(
     Command drops a claim or Kubernetes manifests are published in another location.
     """
     spec = unit.rendered.spec
-    if unit.is_script:
+    if unit.traits.declares_claims:
         dropped = sorted({*recorded.spec.get("claims", ())} - {*spec.get("claims", ())})
         if dropped:
             raise NylError(Code.RESOURCE_CHANGED, f"It does not claim {enumerated(dropped)}.", "restore `spec.claims`")
-    if unit.rendered.kind == PUBLICATION_KIND and prepared.rendered.source_project:
+    if unit.traits.publishes_manifests and prepared.rendered.source_project:
         from nyl.units.publication.copies import check_same_place
 
         check_same_place(recorded.spec, prepared.rendered.source_project.project)

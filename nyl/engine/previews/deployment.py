@@ -28,6 +28,7 @@ from nyl.engine.model.activity import PreviewReport
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result
 from nyl.engine.model.stops import Cause
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.environment_lookup import preview_environment
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.preview_templates import template_problems
@@ -45,7 +46,7 @@ from nyl.engine.rules.previews import DeployedScript, replaced_teardown_warning
 from nyl.engine.run.transaction import LeaseHook, Transaction
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import EnvironmentTemplate
-from nyl.project.units import PUBLICATION_KIND, SCRIPT_KIND, RenderedUnit
+from nyl.project.units import RenderedUnit
 from nyl.state.init import InitRequest
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import PreviewRecord, TeardownRequested
@@ -152,7 +153,7 @@ def _tear_down_for_lost_claims(
         return reconcile(workspace, limited, lookup, request_teardowns).environments[0]
 
     started = (document for ref in snapshot.runs.values() for document in ref.desired.values())
-    if any(document.unit.kind == SCRIPT_KIND and "claims" in document.spec for document in started):
+    if any(traits_of(document.unit).declares_claims and "claims" in document.spec for document in started):
         # An unfinished run has started a Command with claims, which reach the state only when that run is imported.
         # To import it, run a reconcile that has nothing to tear down.
         import_section = tear_down(frozenset())
@@ -236,9 +237,11 @@ def _forgotten_teardown_warnings(
 ) -> Iterator[Diagnostic]:
     """Warn about each Command whose teardown this deployment has replaced. The one in `before` will never run."""
     for row in section.units:
-        if row.kind != SCRIPT_KIND or row.verdict not in (Result.EXECUTED, Result.RECOVERED):
+        if row.verdict not in (Result.EXECUTED, Result.RECOVERED):
             continue
-        unit = units[row.unit]
+        unit = units.get(row.unit)
+        if unit is None or not traits_of(unit).tears_down_last_success:
+            continue
         for name in before.desired.keys() & {unit.name, *unit.former_names}:
             observed = before.observed.get(name)
             deployed = DeployedScript(for_teardown(before.desired[name], observed), observed)
@@ -321,7 +324,7 @@ def _check_publication_unmoved(snapshot: StateSnapshot, project: Project) -> Non
     """
     for documents in (snapshot.desired, *(run.desired for run in snapshot.runs.values())):
         for document in documents.values():
-            if document.unit.kind == PUBLICATION_KIND and document.unit.uid:
+            if traits_of(document.unit).publishes_manifests and document.unit.uid:
                 from nyl.units.publication.copies import check_same_place  # keeps start-up fast
 
                 check_same_place(document.spec, project)

@@ -9,17 +9,18 @@
    the teardown of `web`, which would delete the resources of `site`. `renamed_commands` then finds the pair, and
    `request_renamed_teardowns` requests that teardown, and another execution of `site` to recreate the resources.
 
-The changes are returned as a `DraftTransition`, which the caller commits. `SCRIPT_KIND` is the kind Command.
+The changes are returned as a `DraftTransition`, which the caller commits.
 """
 
 from collections.abc import Mapping, Set
 
 from nyl.core.structs import replace
+from nyl.engine.model.traits import traits_of
 from nyl.engine.rules.attempts import for_teardown, with_attempts
 from nyl.engine.rules.claims import named_claims, script_claims, shared_resource
 from nyl.engine.rules.lifecycle import is_in_progress, is_requested_or_started, mark_active, without_teardown
 from nyl.engine.run.state_operations import DraftTransition
-from nyl.project.units import SCRIPT_KIND, RenderedUnit
+from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import (
     Deletion,
     DeletionIntent,
@@ -80,7 +81,7 @@ def request_renamed_teardowns(
 
 def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, RenderedUnit]) -> frozenset[str]:
     """Return the Commands that give up a claim in `units`, and must be torn down before the deployment."""
-    declared_claims = {name: named_claims(unit.spec) for name, unit in units.items() if unit.kind == SCRIPT_KIND}
+    declared_claims = {name: named_claims(unit.spec) for name, unit in units.items() if traits_of(unit).declares_claims}
     # Skip the Commands that `movedFrom` renames, because a teardown would prevent the rename. `deployment.py` warns
     # if their old resources are then never torn down.
     new_units = [unit for name, unit in units.items() if name not in snapshot.desired]
@@ -120,13 +121,14 @@ def _without_teardown_records(observed: ObservedUnit) -> ObservedUnit | None:
 
 
 def _is_command_with_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    return document.unit.kind == SCRIPT_KIND and "teardown" in for_teardown(document, observed).spec
+    return traits_of(document.unit).tears_down_last_success and "teardown" in for_teardown(document, observed).spec
 
 
 def _successor_of(document: DesiredUnit, declared: Set[str]) -> str | None:
     """Return the declared unit that appears to manage the same resources as a removed Command."""
-    is_leaving_command = document.lifecycle is LifecycleState.DELETING and document.unit.kind == SCRIPT_KIND
-    successor = document.deletion.successor if document.deletion and is_leaving_command else None
+    if document.lifecycle is not LifecycleState.DELETING or not traits_of(document.unit).tears_down_last_success:
+        return None
+    successor = document.deletion.successor if document.deletion else None
     return successor if successor in declared else None
 
 

@@ -17,12 +17,12 @@ from msgspec import Struct
 
 from nyl.core.clock import Instant, format_duration
 from nyl.core.sentences import Sentence, listed
+from nyl.engine.model.traits import traits_of
 from nyl.engine.promotion.states import Drift, SettledVersion, scope_label
 from nyl.engine.rules.attestation_advice import driver_retest_commands, pending_clause, rerun_advice
 from nyl.engine.rules.attestation_status import document_reports, may_verify
 from nyl.engine.rules.versions import FailedAttestation, Rejection, RolledBack, soak_periods
 from nyl.project.resources import EvidenceLevel
-from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.attestations import ENVIRONMENT_SCOPE, AttestationResult, declared_names
 from nyl.state.model.promotions import AttestationEvidence, IgnoredAttestation
 
@@ -113,12 +113,12 @@ def retest_fix(source: str, state: SettledVersion, rejections: Sequence[Rejectio
         elif (unit := state.desired(scope)) and name in declared_names(unit.spec, external=True):
             commands.append(f"`nyl attest -e {source} --unit {scope} --name {name} {pass_options}`")
         else:
-            may_have_verify_step = unit is None or may_verify(unit.unit.kind, unit.spec)
+            may_have_verify_step = unit is None or may_verify(traits_of(unit.unit), unit.spec)
             # A rejected attestation can have a pass already: commit B fails, a rollback to commit A passes, and the
             # revert of B keeps A's pass. `nyl verify` does not record a pass again, so advise only a new execution.
             verifiable = may_have_verify_step and lacks_pass
             commands.append(driver_retest_commands(source, scope, verifiable=verifiable))
-            if unit is not None and unit.unit.kind == SCRIPT_KIND:
+            if unit is not None and traits_of(unit.unit).runs_scripts:
                 # If a dependency has outdated the pass, explain how to have reconciles repeat the test.
                 rerun_hints += map(rerun_advice, document_reports([name], state.unit_attestations.get(scope)))
     notes = "".join(f" ({note})" for note in dict.fromkeys(rerun_hints) if note)

@@ -146,7 +146,7 @@ def _rerun_scripts(survey: Survey, to_recover: Collection[str]) -> Iterator[str]
         resolution = survey.resolutions[name]
         recorded = survey.ledger.desired_of(name)  # None if the unit is new
         status = resolution.status
-        if not unit.is_script or recorded is None or _is_left_as_is(survey, name):
+        if not unit.traits.runs_scripts or recorded is None or _is_left_as_is(survey, name):
             continue
         if resolution.may_go_back:  # It will wait for a person instead.
             continue

@@ -149,7 +149,7 @@ def _removed_scripts_with_records(
         may_have_been_removed = is_ownership_outdated or name not in record.ownership
         if not may_have_been_removed:
             continue
-        if name not in recorded or not unit.is_script:
+        if name not in recorded or not unit.traits.runs_scripts:
             continue
         document = recorded[name]
         # A script with a teardown is normally torn down, not released. A forward-only script has its own warning.

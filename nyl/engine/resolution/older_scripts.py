@@ -28,7 +28,7 @@ class OlderScripts(Struct, frozen=True):
     def newer_version(self, unit: CheckedUnit, ledger: Ledger) -> DesiredUnit | None:
         """Return a script's deployed document if the run goes behind it, and that needs a person's approval."""
         # A preview's data is disposable, and its branch is routinely rewritten.
-        if not unit.is_script or self.prepared.environment.is_preview:
+        if not unit.traits.runs_scripts or self.prepared.environment.is_preview:
             return None
         deployed = protected_version(unit.rendered.spec, ledger.desired_of(unit.name), ledger.observed_of(unit.name))
         if deployed is None:

@@ -61,7 +61,7 @@ class ProducerReceipt(Struct, frozen=True):
         """Set `verifiable` and `needs_approval`, which select the command that a waiting consumer's warning prints."""
         if not unit.rendered.attestations:
             return self
-        verifiable = may_verify(unit.rendered.kind, unit.rendered.spec)
+        verifiable = may_verify(unit.traits, unit.rendered.spec)
         return replace(self, verifiable=verifiable, needs_approval=needs_approval_to_rerun(unit))
 
     def value(self, reference: Reference) -> Any:

@@ -31,7 +31,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from nyl.core.structs import replace
-from nyl.project.units import SCRIPT_KIND
+from nyl.engine.model.traits import traits_of
 from nyl.state.model.documents import Attempts, Claims, Data, DesiredUnit, ObservedUnit, Producer, Receipt, Work
 from nyl.state.model.receipt_versions import allowed_empty_secrets
 from nyl.state.model.renaming import former_names
@@ -113,7 +113,7 @@ def is_unproven(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
 
     If the script failed because its database already existed, the teardown would delete someone else's database.
     """
-    return document.unit.kind == SCRIPT_KIND and last_success(document, observed) is None
+    return traits_of(document.unit).tears_down_last_success and last_success(document, observed) is None
 
 
 def why_unproven(observed: ObservedUnit | None) -> str:
@@ -130,7 +130,7 @@ def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
     keep their own record of their resources, and get the newest document.
     """
     attempts = attempts_of(document, observed)
-    if document.unit.kind != SCRIPT_KIND or attempts.succeeded is None:
+    if not traits_of(document.unit).tears_down_last_success or attempts.succeeded is None:
         return document
     restored = _with_earlier_spec(earlier=attempts.succeeded, newest=document)
     return replace(restored, attempts=replace(attempts, succeeded=None))
@@ -202,7 +202,7 @@ def with_teardown_copy(document: DesiredUnit, observed: ObservedUnit | None) -> 
     The state keeps one copy for each set of declared `TEARDOWN_INPUTS`, the newest, which limits its size.
     """
     attempts = attempts_of(document, observed)
-    if document.unit.kind != SCRIPT_KIND or not attempts.started:
+    if not traits_of(document.unit).tears_down_last_success or not attempts.started:
         return document
     inputs = teardown_inputs(document.spec)
     other_copies = (each for each in attempts.versions if teardown_inputs(each.spec) != inputs)

@@ -13,9 +13,9 @@ from collections.abc import Collection, Iterable, Mapping
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport, AttestationStatus
+from nyl.engine.model.traits import DriverTraits, traits_of
 from nyl.engine.rules.drift import observation_of
 from nyl.project import resources
-from nyl.project.units import SCRIPT_KIND
 from nyl.state.model import attestations
 from nyl.state.model.attestations import ENVIRONMENT_SCOPE, Attestation, AttestationResult, Attestations, Subject
 from nyl.state.model.documents import Data, EnvironmentRecord, ObservationType, ObservedUnit
@@ -28,7 +28,7 @@ def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[Attest
     document = attestations.document_for(
         snapshot.attestations.get(unit), attestations.receipt_subject(snapshot.observed.get(unit))
     )
-    declared = declared_attestation_reports(desired.spec, document, desired.unit.kind) if desired else ()
+    declared = declared_attestation_reports(desired.spec, document, traits_of(desired.unit)) if desired else ()
     return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
 
 
@@ -47,17 +47,17 @@ def environment_attestation_reports(
 
 
 def declared_attestation_reports(
-    spec: Data, document: Attestations | None, kind: str = ""
+    spec: Data, document: Attestations | None, traits: DriverTraits
 ) -> tuple[AttestationReport, ...]:
     """Return the status of the attestations that a unit's spec declares, given the document for its receipt."""
     names = attestations.declared_names(spec)
     reports = document_reports(names, document, attestations.declared_names(spec, external=True)) if names else ()
-    return tuple(replace(report, verifiable=may_verify(kind, spec)) for report in reports)
+    return tuple(replace(report, verifiable=may_verify(traits, spec)) for report in reports)
 
 
-def may_verify(kind: str, spec: Data) -> bool:
+def may_verify(traits: DriverTraits, spec: Data) -> bool:
     """Return whether `nyl verify` may test a unit. A script needs a `verify` step; other kinds' drivers decide."""
-    return kind != SCRIPT_KIND or "verify" in spec
+    return not traits.runs_scripts or "verify" in spec
 
 
 def document_reports(

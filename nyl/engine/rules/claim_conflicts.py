@@ -3,7 +3,7 @@
 Suppose that `dev/db` has applied a Terraform state, and `prod/db` has the same backend key. `execution_error` then
 rejects `prod/db`. Each unit is described by a `Claimant`, in which `applied` means that the unit has a receipt:
 
-    Claimant("dev", "db", UNITS, "Terraform", claims={"s3://a/db": "lineage 4f2a, serial 5"}, applied=True)
+    Claimant("dev", "db", api_version, kind, claims={"s3://a/db": "lineage 4f2a, serial 5"}, applied=True)
 
 A claim maps a resource to its *instance ID*. Until the resource exists, the ID is "" and the claim is only *reserved*.
 After that, it is *established*. A unit `has_had_resources` if it has a receipt or an established claim.

@@ -17,8 +17,9 @@ from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.engine.model.selectors import no_such_unit
 from nyl.engine.model.stops import NeededOptions
+from nyl.engine.model.traits import DriverTraits
 from nyl.engine.rules.next_steps import approving
-from nyl.project.units import TERRAFORM_KINDS, ApprovalBinding, ApprovalPolicy
+from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Repair
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -85,7 +86,7 @@ def with_repair(document: DesiredUnit, observed: ObservedUnit | None, repair: Re
     return replace(known, repair=repair)
 
 
-def stored_command(kind: str, arguments: tuple[str, ...]) -> tuple[str, ...]:
+def stored_command(traits: DriverTraits, arguments: tuple[str, ...]) -> tuple[str, ...]:
     """Return a repair's arguments as nyl's state stores them.
 
     `import random_id.key c2VjcmV0 -no-color` is stored as `import random_id.key <id>`, because an ID can be a secret.
@@ -95,7 +96,7 @@ def stored_command(kind: str, arguments: tuple[str, ...]) -> tuple[str, ...]:
     given = tuple(arguments[0].split()) if len(arguments) == 1 else arguments
     words = [argument for argument in given if not argument.startswith("-")]
     # The second word counts too, for mistakes such as `state import` and `terraform import`.
-    if kind not in TERRAFORM_KINDS or "import" not in words[:2]:
+    if not traits.has_terraform_state or "import" not in words[:2]:
         return arguments
     if given[given.index("import") + 1 :] in ((), ("-help",)):  # There is no ID to hide.
         return arguments

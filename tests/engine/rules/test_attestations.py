@@ -5,6 +5,7 @@ import pytest
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationStatus
+from nyl.engine.model.traits import DriverTraits, presumed_traits
 from nyl.engine.rules.attestation_status import (
     attestations_data,
     declared_attestation_reports,
@@ -122,9 +123,8 @@ KNOWS_NET = state(foreign_runs={"infra/net": EARLIER})
 )
 def test_a_pass_lasts_until_a_dependency_executes(attestations, expected):
     written = {**attestations.snapshot.attestations, **attestations.changes()}
-    assert [report.status for report in declared_attestation_reports(SPEC, attestations.document_of("smoke"))] == [
-        expected
-    ]
+    reports = declared_attestation_reports(SPEC, attestations.document_of("smoke"), DriverTraits())
+    assert [report.status for report in reports] == [expected]
     assert written["smoke"] == attestations.document_of("smoke")
 
 
@@ -218,7 +218,7 @@ def test_a_new_result_ends_only_its_own_wait_for_a_retest():
 def test_only_a_pending_result_names_the_dependency_that_outdated_it():
     spec = {"attestations": [{"name": "qa"}, {"name": "load"}, {"name": "review", "from": "external"}]}
     reports = declared_attestation_reports(
-        spec, Attestations(SUBJECT, {"qa": FAIL}, outdated={"qa": "db", "load": "db"})
+        spec, Attestations(SUBJECT, {"qa": FAIL}, outdated={"qa": "db", "load": "db"}), DriverTraits()
     )
     assert attestations_data(reports) == {
         "qa": {"result": "fail", "at": NOW.iso(), "source": "driver"},
@@ -233,7 +233,8 @@ def test_only_a_pending_result_names_the_dependency_that_outdated_it():
     [("Command", {}, False), ("Command", {"verify": "true"}, True), ("OpenTofu", {}, True)],
 )
 def test_a_script_is_verified_only_by_its_own_step(kind, step, expected):
-    assert [report.verifiable for report in declared_attestation_reports(SPEC | step, None, kind)] == [expected]
+    reports = declared_attestation_reports(SPEC | step, None, presumed_traits(kind))
+    assert [report.verifiable for report in reports] == [expected]
 
 
 def test_a_unit_shows_its_declared_results_or_else_those_of_its_driver():

@@ -3,7 +3,7 @@
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.rules.former_units import rerun_warnings
-from tests.engine.builders import desired, observed, receipt, snapshot
+from tests.engine.builders import desired, identity, observed, receipt, snapshot
 from tests.engine.rules.tables import table
 
 
@@ -18,6 +18,6 @@ from tests.engine.rules.tables import table
     },
 )
 def test_a_plan_warns_if_a_one_off_script_loses_its_receipt(kind, action, spec, result, warns):
-    document = replace(desired(), resolved_spec=spec)
+    document = desired(unit=replace(identity("db"), kind=kind), resolved_spec=spec)
     state = snapshot((document, observed(receipt=result)))
     assert any(rerun_warnings(state, [UnitReport(document.unit.name, kind, action)])) is warns

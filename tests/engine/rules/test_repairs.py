@@ -11,6 +11,7 @@ from nyl.engine.commands.recovery_changes import accept, retry
 from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts, condition_checkpoint, receipt_checkpoint
 from nyl.engine.model.stops import Cause
+from nyl.engine.model.traits import presumed_traits
 from nyl.engine.removal.teardown_results import teardown_checkpoint
 from nyl.engine.rules.approvals import ApprovalSubject, approval_covers, approval_stop, missing_approval
 from nyl.engine.rules.decision import Decision, DecisionStatus
@@ -318,9 +319,13 @@ def test_a_teardown_that_waits_is_not_a_repair() -> None:
     ],
 )
 def test_a_repair_is_stored_without_the_id_of_an_import(kind, arguments, stored):
-    assert " ".join(stored_command(kind, tuple(arguments.split()))) == stored
+    assert " ".join(stored_command(presumed_traits(kind), tuple(arguments.split()))) == stored
 
 
 def test_an_import_that_is_quoted_as_one_argument_is_stored_without_its_id():
-    assert stored_command("OpenTofu", ("import random_id.key c2VjcmV0",)) == ("import", "random_id.key", "<id>")
-    assert stored_command("OpenTofu", ("state list",)) == ("state list",)
+    assert stored_command(presumed_traits("OpenTofu"), ("import random_id.key c2VjcmV0",)) == (
+        "import",
+        "random_id.key",
+        "<id>",
+    )
+    assert stored_command(presumed_traits("OpenTofu"), ("state list",)) == ("state list",)
