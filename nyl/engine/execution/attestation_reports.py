@@ -8,7 +8,7 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport, AttestationStatus, UnitReport
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.attestation_advice import failed_attestations, outdated_attestations
 from nyl.engine.rules.attestation_status import declared_attestation_reports
 from nyl.engine.rules.decision import DecisionStatus

@@ -19,7 +19,8 @@ from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
 
 if TYPE_CHECKING:
-    from nyl.engine.resolution.resolver import Resolution, Resolver
+    from nyl.engine.resolution.resolutions import Resolution
+    from nyl.engine.resolution.resolver import Resolver
 
 
 _PLANNED = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)

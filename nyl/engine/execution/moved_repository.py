@@ -12,7 +12,7 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
 from nyl.git.config import is_other_repository

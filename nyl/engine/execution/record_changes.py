@@ -13,7 +13,7 @@ from nyl.engine.model.results import Explanation
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.step_files import StepFileComparison
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.input_changes import changed_inputs

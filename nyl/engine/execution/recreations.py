@@ -12,7 +12,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.attempts import declared_producers
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.execution_key import rerun_dependencies

@@ -16,7 +16,7 @@ from nyl.engine.execution.unit_reports import PLAIN_RECONCILE
 from nyl.engine.model.results import Result, UnitReport
 from nyl.engine.model.stops import Cause, Stop, failure_stop, with_terraform_failure_flags
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.decision import DecisionStatus, is_uncertain
 from nyl.engine.rules.ledger import Ledger
 from nyl.state.model.documents import ConditionState, ObservedUnit

@@ -12,7 +12,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.unit_reports import base_row, condition_stop, describe_pending_work, public_outputs
 from nyl.engine.model.results import AttestationReport, UnitReport, UnitState
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.attestation_status import declared_attestation_reports, undeclared_reports
 from nyl.engine.rules.decision import DecisionStatus, is_uncertain
 from nyl.engine.rules.drift import health_of

@@ -26,7 +26,8 @@ from nyl.engine.execution.record_changes import input_changes_of
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.producers import ProducerReceipt
-from nyl.engine.resolution.resolver import Resolution, Resolver
+from nyl.engine.resolution.resolutions import Resolution
+from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.attempts import with_attempts, with_teardown_copy, without_start
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.forward_only import forward_only_commit

@@ -14,7 +14,7 @@ from nyl.core.sentences import CommandLine, Sentence
 from nyl.engine.execution.approvals import approval_warnings
 from nyl.engine.model.results import UnitReport
 from nyl.engine.resolution.producers import Unavailable
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.conditions import condition_warning, with_abandon_teardown_fix
 from nyl.engine.rules.drift import drift_warnings
 from nyl.engine.rules.recovery_steps import retry_command, unchanged_command

@@ -7,7 +7,7 @@ from nyl.core.sentences import phrased
 from nyl.core.structs import replace
 from nyl.engine.model.results import Explanation, UnitReport
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.input_changes import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 

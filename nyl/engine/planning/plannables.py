@@ -21,7 +21,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.deletions import Deletions
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.exec_repairs import repair_of
 from nyl.engine.rules.lifecycle import is_in_progress, is_partly_removed
 from nyl.engine.rules.teardown import TeardownStatus

@@ -22,7 +22,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.resolution.producers import Unavailable
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.decision import Decision, DecisionStatus, blocked
 from nyl.engine.rules.former_units import former_units, without_recorded

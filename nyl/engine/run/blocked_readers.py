@@ -9,7 +9,7 @@ from nyl.core.text import enumerated
 from nyl.engine.model.results import Explanation, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.resolution.producers import Unavailable
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.input_changes import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 from nyl.project.units import UnitAddress

@@ -26,7 +26,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.removal.deletions import Deletions
 from nyl.engine.removal.leaving_reports import find_leaving, recorded_before
 from nyl.engine.removal.teardown_reports import dead_run_rows, run_rows
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.declarations import RecordedDrivers
 from nyl.engine.rules.ledger import Ledger

@@ -11,7 +11,7 @@ from nyl.engine.execution.moved_repository import moved_repository_warnings
 from nyl.engine.execution.record_changes import step_warnings
 from nyl.engine.model.results import UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.run_options import RunOptions, with_run_options
 from nyl.project.config import unrendered_default_warnings

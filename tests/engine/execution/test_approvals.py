@@ -7,7 +7,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.approvals import Approvable, approval_warnings, bind_approvals, check_named
 from nyl.engine.model.results import Result, UnitReport
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.permissions import Consent, Permission

@@ -12,7 +12,7 @@ from nyl.engine.execution.claim_warnings import claim_warnings
 from nyl.engine.execution.claims import ClaimGuard, Request
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.sources import Source
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.claims import Claimant
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.ledger import Ledger

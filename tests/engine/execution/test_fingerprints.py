@@ -15,6 +15,7 @@ from nyl.engine.execution.fingerprints import Fingerprints, KeyInputs
 from nyl.engine.prepare.checkouts import plan_checkouts
 from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.units import CheckedUnit
+from nyl.units.targets import TargetVariables
 from tests.engine.builders import check, output, unit
 from tests.engine.projects import read_inputs, refusal, unit_sources, workspace
 from tests.support.worlds.declarations import shell
@@ -48,6 +49,10 @@ class Bench:
             lambda name: plan_checkouts(by_name[name], read[name]),
             self.world.environ | {"SIZE": "large", "TOKEN": "secret"},
             CancellationToken(),
+            cache={},
+            secret_values=tuple,
+            runner_variables=(),
+            targets_of=lambda _: TargetVariables(),
         )
         return KeyInputs(by_name, read, fingerprints if evaluate else None)
 

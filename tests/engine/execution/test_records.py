@@ -15,7 +15,7 @@ from nyl.engine.execution.records import (
     new_artifacts,
     receipt_checkpoint,
 )
-from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.project.units import OutputDeclaration
 from nyl.state.model.documents import Condition, ConditionState, InputRecord, LifecycleState, Provenance, Receipt

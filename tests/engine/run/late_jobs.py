@@ -12,7 +12,6 @@ from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.limits import RunLimits
 from nyl.engine.rules.run_rules import RunRules
 from nyl.engine.rules.teardown import TeardownPermissions
@@ -70,7 +69,7 @@ class Branch:
         ledger = estate.ledger()
         lifecycle.mark_leaving(ledger)
         ledger.renames.update(self.renames)
-        resolver = Resolver(estate.units, estate.order, estate.inputs, estate.foreign, ledger, self.rules)
+        resolver = estate.resolver(ledger, self.rules)
         return check_tip(self.invocation, self.own, resolver, lifecycle, self.slots, RunLimits(only=only))
 
     def objection(self) -> str:
