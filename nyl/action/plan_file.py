@@ -17,12 +17,10 @@ from nyl.action.inputs import ActionInputs
 from nyl.action.report_directories import is_own_report
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.engine.model.causes import cause_traits
 from nyl.engine.model.results import Action
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.plan_files import read_report_file
-
-_APPROVAL_SETTING_CAUSES = (Cause.APPROVAL, Cause.DESTRUCTIVE, Cause.DIGEST_REQUIRED)
-"""Why a unit waits for its `approval` setting: `manual`, `when: destructive` and `requireDigest`."""
 
 
 class PlannedPause(Struct, frozen=True):
@@ -118,7 +116,8 @@ def _may_approve(inputs: ActionInputs, environment: str, name: str, unit: Mappin
 
 def is_manual(planned: Mapping[str, Any]) -> bool:
     """Return whether a plan file's unit waits for its `approval` setting, now or once its producers have run."""
-    is_stopped = planned["action"] == Action.AWAIT_APPROVAL and planned.get("cause") in _APPROVAL_SETTING_CAUSES
+    traits = cause_traits(planned.get("cause"))
+    is_stopped = planned["action"] == Action.AWAIT_APPROVAL and traits.from_approval_setting
     return is_stopped or planned.get("needsApproval", False)
 
 

@@ -20,6 +20,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
+from nyl.engine.model.causes import cause_traits
 from nyl.engine.model.requests import Confirmation, ReconcileRequest
 from nyl.engine.model.results import Action, EnvironmentReport, Report, Result, UnitReport
 from nyl.engine.model.stops import Cause
@@ -95,7 +96,7 @@ def may_be_torn_down(row: UnitReport) -> bool:
     if row.verdict not in (Action.TEARDOWN, Action.AWAIT_APPROVAL):
         return False
     is_denied = any(result.fails(Enforcement.DENY) for result in row.policies)
-    return not is_denied and row.cause not in (Cause.IN_USE, Cause.NEVER_SUCCEEDED)
+    return not is_denied and not cause_traits(row.cause).prevents_requested_teardown
 
 
 def _without_old_test_failures(report: Report) -> Report:

@@ -24,6 +24,7 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command, commands_of, parse_command
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
+from nyl.engine.model.causes import STOPPED_ENVIRONMENT_CODES
 from nyl.engine.model.results import (
     AttestationReport,
     AttestationStatus,
@@ -53,8 +54,7 @@ _UNIT_MESSAGES = {
 _SAFE_MESSAGES = {
     Code.ATTESTATION_FAILING,
     Code.ATTESTATION_PENDING,
-    Code.ENVIRONMENT_FROZEN,
-    Code.ENVIRONMENT_PAUSED,
+    *STOPPED_ENVIRONMENT_CODES,
     Code.PLAN_UNITS_LEAVING,
     Code.PROMOTION_MISSING,
     Code.RUN_UNIMPORTED,
