@@ -12,7 +12,7 @@ from nyl.engine.execution.records import RunFacts
 from nyl.engine.execution.scheduler import Scheduler
 from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.removal.teardowns import LifecycleWork
+from nyl.engine.removal.teardown_agenda import TeardownAgenda
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.limits import RunLimits
 from nyl.engine.run.conclusion import Conclusion
@@ -29,14 +29,22 @@ class MemoryRun(ReconcileRun):
         self,
         prepared: PreparedEnvironment,
         resolver: Resolver,
-        lifecycle: LifecycleWork,
+        agenda: TeardownAgenda,
         only: frozenset[str] | None,
         session: Any,
         execute: Callable[..., Outcome],
         options: Mapping[str, Any],
     ) -> None:
         self._prepared, self._only = prepared, only
-        self._work = _Work(resolver, lifecycle, RunLimits(only=only), own_inputs=None, rotations=None, warnings=())
+        self._work = _Work(
+            resolver,
+            agenda.teardowns.removals,
+            RunLimits(only=only),
+            own_inputs=None,
+            rotations=None,
+            warnings=(),
+            teardown_agenda=agenda,
+        )
         self._scheduling, self._fail_fast = options, options.get("fail_fast", False)
         self._request = ReconcileRequest(Selection((prepared.name,)))
         self._outcome, self._warnings = RunOutcome(), []
@@ -45,7 +53,7 @@ class MemoryRun(ReconcileRun):
         session.snapshot = resolver.ledger.snapshot
         self._transaction = SimpleNamespace(lease=lambda: nullcontext(session))
         self._workspace = SimpleNamespace(cancelled=lambda: options["cancellation"].cancelled, config=ProjectConfig())
-        self._recorded = SimpleNamespace(read=lifecycle.read)
+        self._recorded = SimpleNamespace(read=agenda.runner.read)
         self._executor = SimpleNamespace(
             execute=lambda _, *rest: execute(*rest),
             inspect=None,
@@ -62,7 +70,7 @@ class MemoryRun(ReconcileRun):
         return self._conclusion
 
     def _resolve(self, snapshot: object, executor: object) -> RunFacts:
-        return self._work.lifecycle.facts
+        return self._work.removals.facts
 
     def _scheduler(self, session: Any, facts: RunFacts) -> Scheduler:
         return Scheduler(session, facts, **self._scheduling)

@@ -91,14 +91,14 @@ def _check_deletable(teardowns: Teardowns) -> None:
             problems.add(_held_error(environment, unit))
     # Suppose that `app` has Retain, and uses `db` of another environment. nyl rejects a teardown of `db` only as long
     # as this state records `app` as its consumer. Deleting the state would remove that protection.
-    for unit, decision in teardowns.decide().items():
+    for unit, decision in teardowns.decide_and_apply().items():
         if decision.status is not TeardownStatus.PROTECTS_PRODUCERS:
             continue
         producers = decision.others
         producers_elsewhere = [name for name in producers if name not in recorded_units]
         if producers_elsewhere:
             problems.add(_retained_error(environment, unit, producers_elsewhere))
-    # Some units cannot be torn down: Terragrunt excludes them, or their driver is missing. `decide` has recorded those.
+    # Some units cannot be torn down: Terragrunt excludes them, or their driver is missing. `record` has their errors.
     for unit, error in teardowns.record.errors.items():
         problems.add(error.about(environment=environment, unit=unit))
     problems.raise_any()

@@ -113,8 +113,8 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         environment = self.facts.environment
         yield from self.ledger.takeover.warnings
         # Warn about each removed unit that resembles another unit, because it may be a rename without `movedFrom`.
-        for name in self.ledger.look_alikes:
-            yield moved_warning(self.ledger, name)
+        for name, look_alike in self.deletions.removals.look_alikes.items():
+            yield moved_warning(self.ledger, name, look_alike)
         yield from deletion_warnings(environment, self.deletions, self.rerun_command)
         # If a teardown failed before it destroyed anything, skip it, because `deletion_warnings` has reported it.
         reports = [report for report in self.units if report.unit not in self.deletions.failed_before_start]

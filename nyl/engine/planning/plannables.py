@@ -151,7 +151,7 @@ def _plannable_teardown(loaded: RecordedUnit | NylError, deletions: Deletions) -
     def request_claims(executor: "UnitExecutor") -> None:
         from nyl.engine.execution.new_claims import ClaimFinder
 
-        commit = deletions.source_commit
+        commit = deletions.removals.facts.source_commit
         # A new unit may be `cache` under another name, so `ClaimFinder` asks its driver which resources it would use.
         executor.claims.plan_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))
 

@@ -4,7 +4,7 @@ For `nyl plan --teardown -e dev --unit db`, `_plan_environment` takes these step
 
 1. It loads the state of `dev` into a ledger, which is never written back.
 2. It adds the same request for `db` that `nyl teardown` would record.
-3. `LifecycleWork`, which manages a run's deletions, decides whether the teardown could start.
+3. `Teardowns` decides, as in a run, whether the teardown could start.
 4. The driver plans the teardown from the recorded spec and files of `db`, and the result becomes a *row* in the report.
 
 Each environment is a `Job`: a generator that yields while it waits for a driver, so that others can continue.
@@ -14,6 +14,7 @@ import shlex
 from collections.abc import Sequence
 from contextlib import closing
 
+from nyl.core.clock import Instant
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.process.workers import Job
@@ -36,10 +37,9 @@ from nyl.engine.removal import forced_teardowns, teardown_requests
 from nyl.engine.removal.deletions import Deletions
 from nyl.engine.removal.planned_deletions import planned_deletions
 from nyl.engine.removal.teardown_warnings import waiting_warnings
-from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
+from nyl.engine.removal.teardowns import Teardowns
 from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import owned_kinds
 from nyl.engine.rules.repeat_commands import redeploy_command
 from nyl.engine.rules.requested_teardowns import TeardownOptions, rejected_teardowns, skipped_teardowns
 from nyl.engine.rules.teardown import TeardownPermissions, queued_deletions
@@ -105,16 +105,20 @@ def _plan_environment(
     recorded_units = RecordedUnits(workspace, environment.name, store.access.repository, revision)
 
     # 2. Add the request.
-    lifecycle = _request_in_memory(invocation, environment, ledger, recorded_units, named, permissions)
+    options = _request_options(named, workspace.clock.now())
+    units = teardown_requests.requested_units(ledger, named)
+    facts = _dry_run_facts(environment.name, ledger)
+    removals = teardown_requests.requested_removals(facts, ledger, environment, recorded_units, options)
+    ledger.apply(teardown_requests.decide_requests(removals, ledger, units, options))
     # `--unit db` destroys `db` even if it has `deletionPolicy: Retain`. If `db` will be created again, its consumers do
     # not prevent the teardown either. Both cases get a warning.
     forced_teardown_warnings = tuple(forced_teardowns.request_warnings(ledger, named or frozenset()))
 
-    # 3. Decide whether each teardown could start. `dry_run` stores its decisions in `lifecycle`, and `deletions`
-    # returns them. The outcome is empty, because nothing has run.
-    teardowns = lifecycle.agenda(ledger, only=named)
+    # 3. Decide whether each teardown could start. The outcome is empty, because nothing has run.
+    checks = teardown_requests.checks_for_request(invocation.states, environment, ledger, permissions, runner=None)
+    teardowns = Teardowns(removals, checks, ledger, only=named)
     teardowns.dry_run()
-    deletions = lifecycle.deletions(ledger, RunOutcome())
+    deletions = teardowns.deletions(RunOutcome())
     wait_warnings = _wait_warnings(environment.name, deletions, named, revision)
 
     # 4. Make a row from each decision. `leaving` would explain why the source no longer selects a unit, which does not
@@ -135,7 +139,7 @@ def _plan_environment(
     return EnvironmentReport(
         environment.name,
         tuple(rows),
-        source=lifecycle.facts.source_commit or None,
+        source=facts.source_commit or None,
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
         diagnostics=(
@@ -148,31 +152,17 @@ def _plan_environment(
     )
 
 
-def _request_in_memory(
-    invocation: Invocation,
-    environment: Environment,
-    ledger: Ledger,
-    recorded_units: RecordedUnits,
-    named: frozenset[str] | None,
-    permissions: TeardownPermissions,
-) -> LifecycleWork:
-    """Add the teardown request to the ledger, and return the `LifecycleWork` that will decide on it."""
-    now = invocation.workspace.clock.now()
+def _request_options(named: frozenset[str] | None, now: Instant) -> TeardownOptions:
     if named is None:
         request = TeardownRequested(by="`nyl teardown --all`", at=now, reason="decommission")
-        intent = TeardownOptions(request, everything=True)
-    else:
-        intent = TeardownOptions(TeardownRequested(by="`nyl teardown`", at=now, reason="teardown"))
-    environment_record = ledger.snapshot.environment_record
-    deployed_source = Source(environment_record.source_commit if environment_record else "")
-    facts = RunFacts.dry_run(environment.name, deployed_source, ledger.snapshot.desired_commit)
-    lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.documents))
-    units = teardown_requests.requested_units(ledger, named)
-    # The source may protect a unit in a way that the state does not record: Terragrunt may exclude the unit, or
-    # `deletionPolicy: Retain` may have been committed after the last reconcile.
-    teardown_requests.apply_protections(lifecycle, ledger, environment, recorded_units, intent)
-    teardown_requests.request_teardown(lifecycle, ledger, units, intent)
-    return lifecycle
+        return TeardownOptions(request, everything=True)
+    return TeardownOptions(TeardownRequested(by="`nyl teardown`", at=now, reason="teardown"))
+
+
+def _dry_run_facts(environment: str, ledger: Ledger) -> RunFacts:
+    record = ledger.snapshot.environment_record
+    deployed_source = Source(record.source_commit if record else "")
+    return RunFacts.dry_run(environment, deployed_source, ledger.snapshot.desired_commit)
 
 
 def _wait_warnings(

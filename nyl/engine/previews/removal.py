@@ -39,7 +39,11 @@ from nyl.engine.previews.clone_refs import forget_other_previews, forget_preview
 from nyl.engine.previews.corrections import corrections_at
 from nyl.engine.previews.leftovers import late_run_warnings, leftover_warnings
 from nyl.engine.previews.records import combined, write_record
-from nyl.engine.removal.teardowns import Teardowns, lifecycle_work
+from nyl.engine.removal.removals import Removals, recorded_drivers
+from nyl.engine.removal.teardown_agenda import TeardownAgenda
+from nyl.engine.removal.teardown_requests import checks_for_request
+from nyl.engine.removal.teardown_runner import teardown_runner
+from nyl.engine.removal.teardowns import Teardowns
 from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.attempts import attempts_of, for_teardown, with_teardown_copy, without_attempts
@@ -120,8 +124,7 @@ class _Removal(TeardownRun):
     The inherited `report` takes the lease, and calls `_expire`, `_resolve`, `_teardowns` and `_conclude`. `refusals`
     starts as the result of the previous run, and `_teardowns` replaces it with that of this one.
 
-    `_lifecycle` decides whether each teardown may start, and its `preview` runs the teardowns. `_continuation` is the
-    command that errors and warnings suggest for another attempt.
+    `_continuation` is the command that errors and warnings suggest for another attempt.
     """
 
     def __init__(
@@ -155,35 +158,41 @@ class _Removal(TeardownRun):
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
         desired = {name: _without_hold(document) for name, document in snapshot.desired.items()}
         without_holds = replace(snapshot, desired=desired, dead_holds={})
-        self._ledger = load_ledger(self._transaction.store, without_holds, units={}, now=self._workspace.clock.now())
+        ledger = load_ledger(self._transaction.store, without_holds, units={}, now=self._workspace.clock.now())
         # A unit without a uid has never run, or was torn down.
-        self._units = frozenset(name for name, document in self._ledger.documents.items() if document.unit.uid)
-        permissions = TeardownPermissions(
-            allow_dependents=True, allow_incomplete=self._request.allow_incomplete, needs_approvals=False
-        )
-        # `{}` is the ownership set: the preview no longer selects any unit.
-        self._lifecycle = lifecycle_work(self._invocation.states, self._facts(snapshot), permissions, {}, executor)
-        assert self._lifecycle.preview is not None
-        if not self._request.allow_incomplete:
-            self._lifecycle.require_complete_removal(self._continuation)
+        self._units = frozenset(name for name, document in ledger.documents.items() if document.unit.uid)
+        # The preview no longer selects any unit.
+        removals = Removals(self._facts(snapshot), recorded_drivers(self._workspace, self._name), owned={})
         if source_option_commit := self._recorded.source_commit:
-            corrections = corrections_at(self._invocation, self._ledger, commit=source_option_commit)
+            corrections = corrections_at(self._invocation, ledger, commit=source_option_commit)
             self._corrected_by_source = corrections.documents
-            self._lifecycle.preview.corrected = corrections.documents
             self._warnings += corrections.warnings
-        return self._lifecycle.facts
+        allow_incomplete = self._request.allow_incomplete
+        runner = teardown_runner(
+            executor,
+            removals,
+            ledger,
+            corrected=self._corrected_by_source,
+            complete_removal=None if allow_incomplete else self._continuation,
+        )
+        assert runner.preview is not None
+        permissions = TeardownPermissions(
+            allow_dependents=True, allow_incomplete=allow_incomplete, needs_approvals=False
+        )
+        checks = checks_for_request(self._invocation.states, self._environment, ledger, permissions, runner)
+        self._agenda = TeardownAgenda(Teardowns(removals, checks, ledger), runner)
+        return removals.facts
 
-    def _teardowns(self) -> Iterator[Teardowns]:
+    def _teardowns(self) -> Iterator[TeardownAgenda]:
         """Request every unit's deletion, and yield the teardowns. Once they have run, collect the refusals."""
-        ledger = self._ledger
-        claims = self._lifecycle.claims
-        for name in self._units & ledger.documents.keys():
-            ledger.apply(Edits({name: self._marked_for_removal(ledger, name)}))
-        teardowns = self._lifecycle.agenda(ledger)
-        yield teardowns
-        self._lifecycle.report_incomplete_removals()
-        teardowns.decide()  # also releases the units that need no teardown
-        assert claims is not None
+        teardowns = self._agenda.teardowns
+        ledger = teardowns.ledger
+        recorded = self._units & ledger.documents.keys()
+        ledger.apply(Edits({name: self._marked_for_removal(ledger, name) for name in recorded}))
+        yield self._agenda
+        teardowns.record.report_doubtful()
+        teardowns.decide_and_apply()  # also releases the units that need no teardown
+        claims = self._agenda.runner.claims
         refused = [
             name for name, request in claims.requests.items() if request.error and self._passes_to_second_run(name)
         ]
@@ -199,7 +208,7 @@ class _Removal(TeardownRun):
         """
         if self._request.allow_incomplete or name not in self._corrected_by_source:
             return True
-        return not adds_own_claim(self._corrected_by_source[name], self._ledger.documents[name])
+        return not adds_own_claim(self._corrected_by_source[name], self._agenda.ledger.documents[name])
 
     def _marked_for_removal(self, ledger: Ledger, name: str) -> DesiredUnit:
         """Mark a unit to be torn down, or to be released if it has no teardown or owns no resources."""
@@ -207,7 +216,8 @@ class _Removal(TeardownRun):
         document = document_to_remove(ledger.documents[name], observed, was_refused=name in self.refusals.units)
         main_document = self._corrected_by_source.get(name, document)
         failed_documents = attempts_of(document, observed).versions
-        has_teardown = any(map(self._lifecycle.kinds.tears_down, (main_document, *failed_documents)))
+        drivers = self._agenda.teardowns.removals.drivers
+        has_teardown = any(map(drivers.tears_down, (main_document, *failed_documents)))
         destroys = has_teardown and name not in self.refusals.releasable
         return with_removal_request(document, self._options.requested, destroys=destroys)
 

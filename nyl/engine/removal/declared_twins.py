@@ -13,8 +13,9 @@ from nyl.core.diagnostics import Problems
 from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.look_alikes import LookAlike
 from nyl.engine.rules.attempts import for_teardown
-from nyl.engine.rules.ledger import Ledger, LookAlike
+from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.twins import has_same_teardown, have_claims
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import Data, DesiredUnit

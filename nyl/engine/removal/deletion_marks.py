@@ -7,7 +7,7 @@ Retain nor a teardown, such as a migration, is normally released. It becomes a *
 * The unit has `forwardOnly`, which makes a rollback skip it. nyl needs the receipt to recognize an older commit.
 
 `owned` and `declared_kinds` map unit names to a `Kind`, which is `(api_version, kind)`. `owned` has the units that the
-environment selects. `kinds.tears_down` returns whether a unit's driver supports a teardown.
+environment selects. `drivers.tears_down` returns whether a unit's driver supports a teardown.
 """
 
 from collections.abc import Mapping
@@ -33,7 +33,7 @@ def is_marked_for_deletion(document: DesiredUnit, owned: Mapping[str, Kind]) -> 
     return owned.get(unit.name) != (unit.api_version, unit.kind)  # The unit was removed or changed its kind.
 
 
-def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedDrivers) -> bool:
+def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, drivers: RecordedDrivers) -> bool:
     """Return whether `nyl teardown --all` has marked a unit, but keeps its resources.
 
     That applies to a unit with Retain, and to a tombstone with resources. `stored` is the document before this run.
@@ -44,16 +44,16 @@ def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: Re
         return True
     if stored is None or not is_tombstone(stored):
         return False
-    return not keeps_only_receipt(stored, kinds)
+    return not keeps_only_receipt(stored, drivers)
 
 
-def keeps_only_receipt(document: DesiredUnit, kinds: RecordedDrivers) -> bool:
+def keeps_only_receipt(document: DesiredUnit, drivers: RecordedDrivers) -> bool:
     """Return whether a unit is a receipt-only tombstone."""
     if not is_tombstone(document):
         return False
     if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return False
-    return not kinds.tears_down(document)
+    return not drivers.tears_down(document)
 
 
 def may_be_recreated(document: DesiredUnit, declared_kinds: Mapping[str, Kind]) -> bool:

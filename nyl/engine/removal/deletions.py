@@ -3,21 +3,22 @@
 Suppose that a commit removes `db`. After the teardown, nyl's state has no document of `db`, but the run must still
 report it. `Deletions` therefore has a field for each of the run's steps. A plan and `nyl status` get it from a dry run.
 
-1. `settlement`: the run marks `db` as leaving. If `db` is *undeployed* (its `uid` is None), the run drops it instead.
+1. `removals`: the run marks `db` as leaving. If `db` is *undeployed* (its `uid` is None), the run drops it instead.
 2. `record`: the run copies the unit's documents, and makes the *decision* to tear it down, retain it or release it.
 3. `outcome`: the run executes the teardown.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from functools import cached_property
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.removal.leaving import LifecycleChanges
+from nyl.engine.removal.leaving import Marks
+from nyl.engine.removal.removals import Removals
 from nyl.engine.removal.teardown_record import TeardownRecord, remaining_resources
-from nyl.engine.rules.declarations import RecordedDrivers, spared_since
+from nyl.engine.rules.declarations import spared_since
 from nyl.engine.rules.holds import HeldDeclaration, describe_held_unit, with_pending
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_requested_or_started, is_tombstone
@@ -32,14 +33,15 @@ class Deletions(Struct, frozen=True, dict=True):
     """The results of each step of a run's deletions."""
 
     ledger: Ledger
-    """The state before the run (`snapshot`), the run's changes (`desired`), and those of dead runs (`takeover`)."""
-    settlement: LifecycleChanges = field(default_factory=lambda: LifecycleChanges({}))
-    """The units that left or returned. `settlement.owned` maps each selected unit to its `(api_version, kind)`."""
-    record: TeardownRecord = field(default_factory=TeardownRecord)
-    outcome: RunOutcome = field(default_factory=RunOutcome)
-    before: Mapping[str, ObservedUnit] = {}
-    """The observed documents before the run."""
-    source_commit: str = ""
+    """The state before the run (`snapshot`), the run's changes, and those of dead runs (`takeover`)."""
+    removals: Removals
+    record: TeardownRecord
+    outcome: RunOutcome
+
+    @property
+    def marks(self) -> Marks:
+        """The units that left or returned. `marks.owned` maps each selected unit to its `(api_version, kind)`."""
+        return self.removals.marks
 
     def decided(self) -> Iterator[str]:
         """Yield the units that have a decision, like `db`, except held units that the environment still selects."""
@@ -58,19 +60,19 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def left_undeployed(self) -> tuple[str, ...]:
         """Return the undeployed units that left and are not held. The run deletes their documents in step 1."""
-        return tuple(name for name in self.settlement.having(LifecycleChange.DROPPED) if not self.is_selected(name))
+        return tuple(name for name in self.marks.having(LifecycleChange.DROPPED) if not self.is_selected(name))
 
     def released_tombstones(self) -> tuple[str, ...]:
         """Return the tombstones that are released because their name is declared again with another kind."""
-        return self.settlement.having(LifecycleChange.RELEASED)
+        return self.marks.having(LifecycleChange.RELEASED)
 
     def is_selected(self, name: str) -> bool:
         """Return whether the environment selects a unit with this name."""
-        return name in self.settlement.owned
+        return name in self.marks.owned
 
     def has_just_left(self, name: str) -> bool:
         """Return whether this run, and not an earlier one, has recorded a unit as leaving."""
-        return name in self.settlement.moves  # `moves` has the lifecycle changes of step 1.
+        return name in self.marks.transitions
 
     def never_ran(self, name: str) -> bool:
         """Return whether step 2 skipped a teardown, because the unit was recorded with a uid but never started."""
@@ -83,13 +85,13 @@ class Deletions(Struct, frozen=True, dict=True):
             return False
         if not is_requested_or_started(document):
             return False
-        return self.settlement.owned.get(name) == (document.unit.api_version, document.unit.kind)
+        return self.marks.owned.get(name) == (document.unit.api_version, document.unit.kind)
 
-    def effect_of(self, kinds: RecordedDrivers, document: DesiredUnit) -> LeavingEffect:
+    def effect_of(self, document: DesiredUnit) -> LeavingEffect:
         """Return whether a leaving unit is torn down, retained or released."""
         if document.unit.name in self.spared:
             return LeavingEffect.RETAIN
-        return self.record.effect_of(kinds, document)
+        return self.record.effect_of(self.removals.drivers, document)
 
     def detail_of(self, name: str) -> str:
         """Return the reason for a unit's teardown decision."""
@@ -99,21 +101,22 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def _held_document(self, name: str) -> DesiredUnit | None:
         document = self.ledger.desired_of(name)
-        declared_kind = self.settlement.owned.get(name)
+        declared_kind = self.marks.owned.get(name)
         if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
             return document
         # The unit was removed or changed its kind. Record that in a copy, from which `describe_held_unit` reads it.
-        return with_pending(document, HeldDeclaration(self.source_commit, declared_kind, key=None))
+        return with_pending(document, HeldDeclaration(self.removals.facts.source_commit, declared_kind, key=None))
 
     def kind_of(self, name: str) -> str:
         """Return a unit's kind. If the run deleted its desired document, use the one from before step 1 or the run."""
-        before_step_1 = self.settlement.before.get(name)
+        before_step_1 = self.marks.before.get(name)
         document = self.ledger.desired_of(name) or before_step_1 or self.ledger.snapshot.desired.get(name)
         return document.unit.kind if document else ""
 
     def observed_of(self, name: str) -> ObservedUnit | None:
         """Return a unit's observed document. If the run deleted it, use the copy from step 2 or from before the run."""
-        return self.ledger.observed_of(name) or self.record.observed.get(name) or self.before.get(name)
+        before_run = self.ledger.snapshot.observed
+        return self.ledger.observed_of(name) or self.record.observed.get(name) or before_run.get(name)
 
     def run_of(self, name: str) -> str | None:
         """Return the ID of the unit's most recent run."""
@@ -146,8 +149,8 @@ class Deletions(Struct, frozen=True, dict=True):
         """The released units and their remaining resources."""
         released: dict[str, object] = {}
         for name in self.released_tombstones():
-            tombstone = self.settlement.before[name]
-            released[name] = remaining_resources(tombstone, observed=self.before.get(name))
+            tombstone = self.marks.before[name]
+            released[name] = remaining_resources(tombstone, observed=self.ledger.snapshot.observed.get(name))
         return dict(sorted((released | self.record.released).items()))
 
     @cached_property

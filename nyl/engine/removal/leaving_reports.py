@@ -12,20 +12,20 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, Phrase, Sentence, command
 from nyl.core.text import counted
 from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
-from nyl.engine.removal.leaving import LifecycleChanges
+from nyl.engine.removal.leaving import Marks
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import LifecycleChange
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 
 
-def recorded_before(ledger: Ledger, changes: LifecycleChanges) -> Mapping[str, DesiredUnit]:
-    """Return the desired documents after the import of dead runs, but before the marks that `changes` lists."""
+def recorded_before(ledger: Ledger, marks: Marks) -> Mapping[str, DesiredUnit]:
+    """Return the desired documents after the import of dead runs, but before `marks`."""
     documents = dict(ledger.snapshot.desired)
     changed_by_dead_runs = ledger.takeover.touched
-    newly_leaving = changes.having(LifecycleChange.LEFT)
+    newly_leaving = marks.having(LifecycleChange.LEFT)
     for name in changed_by_dead_runs.union(newly_leaving):
         # If the run has marked the unit, use the copy from before the mark. Otherwise, use the imported document.
-        before_marking = changes.before.get(name)
+        before_marking = marks.before.get(name)
         document = before_marking or ledger.desired_of(name)
         if document is not None:
             documents[name] = document

@@ -16,19 +16,35 @@ from functools import cache
 from itertools import chain
 from typing import Any
 
+from msgspec import Struct
+
 from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.execution_key import keyed_spec
-from nyl.engine.rules.ledger import LookAlike
 from nyl.engine.rules.renames import NamesInHistory
 from nyl.engine.rules.twins import are_separate
-from nyl.project.units import RenderedUnit, moved_from
+from nyl.project.units import RenderedUnit, UnitAddress, moved_from
 from nyl.state.model.documents import Data, DesiredUnit, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import Driver
 
 _MIN_EQUAL_FIELDS = 2
 """Two specs that differ in one field are similar only if at least this many other fields are equal."""
+
+
+class LookAlike(Struct, frozen=True):
+    """A unit that resembles a leaving one, as after a rename without `movedFrom`."""
+
+    unit: RenderedUnit
+    shares_resources: bool
+    """Whether tearing down the leaving unit would probably destroy this unit's resources."""
+    environment: str | None = None
+    """Set for a unit of another environment."""
+
+    @property
+    def address(self) -> str:
+        """The unit's name, or `environment/unit`."""
+        return str(UnitAddress(self.unit.name, self.environment))
 
 
 def find_look_alikes(

@@ -14,7 +14,7 @@ leave nothing behind, such a unit is *doubtful*: nyl neither tears it down nor r
 A unit of any other kind has a single teardown, and needs no guess.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
 
 from msgspec import Struct
@@ -52,66 +52,69 @@ class _LoadedCandidate(Struct, frozen=True):
     """False for a failed attempt. If its teardown fails too, the unit is still removed, with a warning."""
 
 
-class PreviewTeardowns(Struct, dict=True):
-    """The teardowns of one run in a preview. Call these in order for each unit, because each prepares the next:
+class Sharing(Struct, frozen=True):
+    """Whether a unit shares its resources with a declared environment. If both fields are None, it is torn down."""
 
-    1. `is_shared` decides whether the unit is released instead. It fills `_observed` and `doubtful`.
-    2. `read` selects the candidates to run, and loads their files. It fills `_candidates` and `_leftovers`.
+    release_warning: Diagnostic | None = None
+    """Set if the unit is shared, and must therefore be released."""
+    doubt: NylError | None = None
+    """Set if the unit is doubtful."""
+
+
+class PreviewTeardowns(Struct, frozen=True, dict=True):
+    """The teardowns of one run in a preview. A unit goes through these methods in order:
+
+    1. `check_sharing` returns whether the unit is released instead.
+    2. `read` selects the candidates to run, and loads their files. It keeps them in `_candidates` and `_leftovers`.
     3. `tear_down` runs them and combines their outcomes.
     """
 
     executor: UnitExecutor
-    corrected: Mapping[str, DesiredUnit] = {}
+    observed_of: Callable[[str], ObservedUnit | None]
+    corrected: Mapping[str, DesiredUnit]
     """Unit -> its declaration in the commit given with --source, which replaces all its candidates.
 
     This repairs a broken teardown. The declaration may be wrong too, so it is not stored in the state.
     """
-    complete_removal: CommandLine | None = None
+    complete_removal: CommandLine | None
     """The running command, such as `nyl preview down`, if it must leave no resources behind.
 
-    An error's fix tells the user to repeat this command. With None, no unit becomes `doubtful`.
+    An error's fix tells the user to repeat this command. With None, no unit is doubtful.
     """
-    doubtful: dict[str, NylError] = {}
-    """Doubtful unit -> its error."""
-    _observed: dict[str, ObservedUnit | None] = {}
     _candidates: dict[str, list[_LoadedCandidate]] = {}
     _leftovers: dict[str, list[str]] = {}
     """Unit -> why resources may remain after its teardowns."""
 
-    def is_shared(self, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-        """Return whether a Command must be released, because all its candidates may delete others' resources.
-
-        `document` is the unit's recorded document. If the result is True, this also warns about the release.
-        """
+    def check_sharing(self, document: DesiredUnit) -> Sharing:
+        """Find out whether all candidates of a Command may delete others' resources. `document` is its recorded one."""
         name = document.unit.name
-        self._observed[name] = observed
         if not traits_of(document.unit).tears_down_last_success:
-            return False
+            return Sharing()
         if "claims" in self.corrected.get(name, document).spec:
-            return False  # claims say who owns the resources, so no guess is needed
-        failed_attempts = attempts_of(document, observed).versions
+            return Sharing()  # claims say who owns the resources, so no guess is needed
+        failed_attempts = attempts_of(document, self.observed_of(name)).versions
         try:
             recorded_reason = self._reason_to_skip(document, recorded=document)
             attempt_reasons = [self._reason_to_skip(attempt, recorded=document) for attempt in failed_attempts]
         except NylError:
-            return False  # `read` reports the missing commit
+            return Sharing()  # `read` reports the missing commit
         if not recorded_reason:
-            return False  # the recorded teardown can run
+            return Sharing()  # the recorded teardown can run
         if error := self._doubt_error(document, recorded_reason):
-            self.doubtful[name] = error
-            return False  # `read` reports the error
+            return Sharing(doubt=error)
         # A failed attempt without a reason to skip it has the preview's own resources, so its teardown must run.
         must_tear_down_attempt = not all(attempt_reasons)
         if must_tear_down_attempt:
-            return False
-        self._warn(document, f"was removed without a teardown, because {recorded_reason}")
-        return True
+            return Sharing()
+        return Sharing(_shared_warning(document, f"was removed without a teardown, because {recorded_reason}"))
+
+    def warn(self, warning: Diagnostic) -> None:
+        """Add a warning to the run's report, unless it is there already."""
+        if warning not in self.executor.warnings:
+            self.executor.warnings.append(warning)
 
     def read(self, documents: Sequence[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
-        """Load the files of all teardowns of these units, after `is_shared` has checked them.
-
-        Returns each loaded unit, or its error, such as that in `doubtful`.
-        """
+        """Load the files of all teardowns of these units. Return each unit or its error, as for a doubtful one."""
         found: dict[str, RecordedUnit | NylError] = {}
         for recorded in documents:
             name = recorded.unit.name
@@ -171,9 +174,9 @@ class PreviewTeardowns(Struct, dict=True):
     def _select_candidates(self, recorded: DesiredUnit) -> list[TeardownCandidate]:
         """Return the candidates to run, in order, and warn about the skipped ones. Raises NylError."""
         name = recorded.unit.name
-        if name in self.doubtful:
-            raise self.doubtful[name]
-        script = DeployedScript(recorded, self._observed[name])
+        if doubt := self.check_sharing(recorded).doubt:
+            raise doubt
+        script = DeployedScript(recorded, self.observed_of(name))
         if name in self.corrected:
             self._note_replaced_attempts(script, self.corrected[name])
             return [TeardownCandidate(self.corrected[name])]
@@ -182,7 +185,7 @@ class PreviewTeardowns(Struct, dict=True):
         for candidate in previews.teardown_candidates(script, partial(self._has_other_files, recorded)):
             commit = candidate.document.source_commit[:12]
             if reason := self._reason_to_skip(candidate.document, recorded):
-                self._warn(recorded, f"skips the teardown of commit {commit}, because {reason}")
+                self.warn(_shared_warning(recorded, f"skips the teardown of commit {commit}, because {reason}"))
             else:
                 selected.append(candidate)
         return selected
@@ -246,7 +249,7 @@ class PreviewTeardowns(Struct, dict=True):
         self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False
     ) -> Teardown:
         """Return the text that nyl guesses from: a candidate's spec, and its files' lines that may read a variable."""
-        script = DeployedScript(replace(candidate, unit=unit), self._observed[unit.name])
+        script = DeployedScript(replace(candidate, unit=unit), self.observed_of(unit.name))
         files = self._named_files(candidate, follows_imports=follows_imports)
         return Teardown(script, files.variable_lines_of_command(), files.variable_lines_of_verify_or_teardown())
 
@@ -307,9 +310,8 @@ class PreviewTeardowns(Struct, dict=True):
                     commands.append(DeployedScript(for_teardown(document, observed), observed))
         return commands
 
-    def _warn(self, recorded: DesiredUnit, problem: str) -> None:
-        unit = recorded.unit
-        message = f"Unit {unit.name} of {unit.environment} {problem}."
-        warning = Diagnostic(Code.PREVIEW_SHARED, message, _SHARED_FIX, Severity.WARNING, unit.environment, unit.name)
-        if warning not in self.executor.warnings:
-            self.executor.warnings.append(warning)
+
+def _shared_warning(recorded: DesiredUnit, problem: str) -> Diagnostic:
+    unit = recorded.unit
+    message = f"Unit {unit.name} of {unit.environment} {problem}."
+    return Diagnostic(Code.PREVIEW_SHARED, message, _SHARED_FIX, Severity.WARNING, unit.environment, unit.name)

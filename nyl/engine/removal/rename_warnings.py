@@ -6,7 +6,7 @@ Suppose that a commit renames `db` to `database` without `movedFrom`. To nyl, `d
 2. Other warnings say that the teardown of `db` is pending, and that `db` owns a resource which `database` claims. Their
    fixes would compete with that advice, so `with_rename_fixes` replaces them.
 
-`ledger.look_alikes` already maps `db` (`old`) to its *look-alike* `database` (`new`). A *twin* is a look-alike of a
+`Removals.look_alikes` maps `db` (`old`) to its *look-alike* `database` (`new`). A *twin* is a look-alike of a
 script, whose resources the script's teardown would delete. `moved_warning` builds NYL-UNIT-MOVED from such an entry.
 """
 
@@ -18,29 +18,35 @@ from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Leaving
 from nyl.engine.model.traits import traits_of
+from nyl.engine.removal.deletions import Deletions
+from nyl.engine.removal.look_alikes import LookAlike
 from nyl.engine.rules.claim_advice import move_steps
 from nyl.engine.rules.claims import recorded_owner
-from nyl.engine.rules.ledger import Ledger, LookAlike
+from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.twins import have_claims
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit
 
 
-def rename_warnings(ledger: Ledger, leaving: Iterable[Leaving]) -> Iterator[Diagnostic]:
+def rename_warnings(deletions: Deletions, leaving: Iterable[Leaving]) -> Iterator[Diagnostic]:
     """Explain how to rename or move each leaving unit that resembles another one."""
-    return (moved_warning(ledger, entry.unit) for entry in leaving if entry.unit in ledger.look_alikes)
+    look_alikes = deletions.removals.look_alikes
+    old_names = (entry.unit for entry in leaving if entry.unit in look_alikes)
+    return (moved_warning(deletions.ledger, old, look_alikes[old]) for old in old_names)
 
 
 def with_rename_fixes(
-    ledger: Ledger, leaving: Sequence[Leaving], diagnostics: Iterable[Diagnostic]
+    deletions: Deletions, leaving: Sequence[Leaving], diagnostics: Iterable[Diagnostic]
 ) -> tuple[Diagnostic, ...]:
     """Give the same fix to all warnings that one probable rename causes."""
+    ledger = deletions.ledger
+    look_alikes = deletions.removals.look_alikes
     warnings = list(diagnostics)
     rename_fixes = list[str]()
-    old_names = [entry.unit for entry in leaving if entry.unit in ledger.look_alikes]
+    old_names = [entry.unit for entry in leaving if entry.unit in look_alikes]
     for old in old_names:
-        rename_warning = moved_warning(ledger, old)
-        if _is_too_late_to_rename(ledger, warnings, old):
+        rename_warning = moved_warning(ledger, old, look_alikes[old])
+        if _is_too_late_to_rename(ledger, warnings, old, look_alikes[old]):
             warnings = [warning for warning in warnings if warning != rename_warning]
         else:
             warnings = _with_fix_of_one_rename(ledger, warnings, old, rename_warning)
@@ -53,18 +59,17 @@ def with_rename_fixes(
     return tuple(warnings)
 
 
-def moved_warning(ledger: Ledger, old: str) -> Diagnostic:
+def moved_warning(ledger: Ledger, old: str, match: LookAlike) -> Diagnostic:
     """Build NYL-UNIT-MOVED for a leaving unit that has a look-alike or a twin."""
     leaving = ledger.desired_of(old) or ledger.snapshot.desired.get(old)
-    warning = _moved_warning_without_claims_hint(ledger, old)
+    warning = _moved_warning_without_claims_hint(ledger, old, match)
     if leaving is None:
         return warning
-    return replace(warning, fix=with_claims_hint(warning.fix, leaving, ledger.look_alikes[old]))
+    return replace(warning, fix=with_claims_hint(warning.fix, leaving, match))
 
 
-def _moved_warning_without_claims_hint(ledger: Ledger, old: str) -> Diagnostic:
+def _moved_warning_without_claims_hint(ledger: Ledger, old: str, match: LookAlike) -> Diagnostic:
     environment = ledger.snapshot.environment
-    match = ledger.look_alikes[old]
     new = match.unit
     if match.environment is None:  # a rename within this environment
         has_run = _has_run(ledger, new.name)
@@ -130,12 +135,11 @@ def _replace_fixes(diagnostics: Iterable[Diagnostic], chosen: Sequence[Diagnosti
     return [replace(each, fix=fix) if each in chosen else each for each in diagnostics]
 
 
-def _is_too_late_to_rename(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: str) -> bool:
+def _is_too_late_to_rename(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: str, match: LookAlike) -> bool:
     """Return whether NYL-UNIT-MOVED is redundant, because it is too late to add `movedFrom`.
 
     The new unit has then run with the same resources, and the warning about the pending teardown lists the choices.
     """
-    match = ledger.look_alikes[old]
     is_in_this_environment = match.environment is None
     has_run_here = is_in_this_environment and _has_run(ledger, match.unit.name)
     is_pending = any(each.unit == old and each.code is Code.TEARDOWN_PENDING for each in diagnostics)

@@ -10,12 +10,13 @@ the source commit that a reconcile would use, and any newer tip of that commit's
 * A Terragrunt *exclusion*, such as an `exclude` block, stops any teardown of its unit.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
 from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.protected_refs import confirm_reachable
 from nyl.engine.prepare.remotes import SourceRemote
@@ -23,6 +24,7 @@ from nyl.engine.prepare.source_branch import newer_tips
 from nyl.engine.prepare.sources import allowed_tips, decide_source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.checkout_declarations import retained_in_checkout
+from nyl.engine.removal.look_alikes import LookAlike
 from nyl.engine.removal.removal_checks import deployed_commit
 from nyl.engine.removal.removal_evidence import deletion_policies
 from nyl.engine.removal.twins import surviving_twins
@@ -41,24 +43,34 @@ class _SelectedSource(Struct, frozen=True):
     """Whether a reconcile may deploy the commit. It may not if the commit is on an unmerged branch, for example."""
 
 
-def record_protected_units(
-    workspace: Workspace, environment: Environment, ledger: Ledger, kinds: RecordedDrivers, override: str | None = None
-) -> None:
-    """Record the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
+class ProtectedUnits(Struct, frozen=True):
+    """What the source says about the units that `nyl teardown --all` must not destroy."""
 
-    `override` is the value of --source. The function stores each unit's deletion policy in `kinds.policies`, where it
-    overrides the policy in nyl's state. It stores the twin of each protected script in `ledger.look_alikes`.
-    """
+    policies: Mapping[str, DeletionPolicy]
+    """Unit's uid -> its newest deletion policy, which overrides the one in nyl's state."""
+    twins: Mapping[str, LookAlike]
+    """Script -> its twin that stays."""
+
+
+def find_protected_units(
+    workspace: Workspace,
+    environment: Environment,
+    ledger: Ledger,
+    drivers: RecordedDrivers,
+    override: str | None = None,
+) -> ProtectedUnits:
+    """Find what protects units from `nyl teardown --all`. `override` is --source. Raises as `deletion_policies`."""
     # Skip the units without a teardown, and those whose policy is final, as when the teardown has started.
-    documents = [each for each in ledger.documents.values() if can_change_policy(each) and kinds.tears_down(each)]
+    documents = [each for each in ledger.documents.values() if can_change_policy(each) and drivers.tears_down(each)]
     if not documents:
-        return
+        return ProtectedUnits(policies={}, twins={})
     remote = SourceRemote(workspace)
     deployed = deployed_commit(ledger)
     source = _selected_source(workspace, environment, ledger, override)
     commits = _commits_for_teardown_all(remote, environment, ledger, source, override)
     policies_per_commit = [deletion_policies(workspace, environment, commit, documents, deployed) for commit in commits]
     retained = _retained_outside_source(workspace, environment, source.commit, documents)
+    newest_policies = {}
     for document in documents:
         unit = document.unit
         assert unit.uid is not None
@@ -67,10 +79,11 @@ def record_protected_units(
         if not source.is_deployable:
             unit_policies.add(policy_of(document.resolved_spec))
         if unit.name in retained or DeletionPolicy.RETAIN in unit_policies:
-            kinds.policies[unit.uid] = DeletionPolicy.RETAIN
+            newest_policies[unit.uid] = DeletionPolicy.RETAIN
         elif unit_policies:  # If no commit could be read, the policy in the state still applies.
-            kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
-    ledger.note_look_alikes(surviving_twins(workspace, ledger, kinds, commits))
+            newest_policies[unit.uid] = DeletionPolicy.TEARDOWN
+    twins = surviving_twins(workspace, ledger, replace(drivers, policies=newest_policies), commits)
+    return ProtectedUnits(newest_policies, twins)
 
 
 def _retained_outside_source(

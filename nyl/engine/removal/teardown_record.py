@@ -5,7 +5,7 @@ from msgspec import Struct, field
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.declarations import RecordedDrivers
-from nyl.engine.rules.teardown import TeardownDecision
+from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
 
@@ -28,6 +28,8 @@ class TeardownRecord(Struct):
     confirmed: dict[str, str] = {}
     """Unit -> how the wait for its resources to disappear ended, such as by an operator's confirmation."""
     errors: dict[str, NylError] = {}
+    doubtful: dict[str, NylError] = {}
+    """A preview's script that is neither torn down nor released -> its error; see `preview_teardowns.py`."""
     kept_for_foreign_consumer: set[str] = field(default_factory=set)
     """Units with a consumer that stays in another environment. Their warning suggests --allow-dependents."""
     never_ran: set[str] = field(default_factory=set)
@@ -37,9 +39,17 @@ class TeardownRecord(Struct):
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
 
-    def effect_of(self, kinds: RecordedDrivers, document: DesiredUnit) -> LeavingEffect:
+    def having(self, status: TeardownStatus) -> tuple[str, ...]:
+        """Return the units whose latest decision has a status, consumers first."""
+        return tuple(name for name, decision in self.decisions.items() if decision.status is status)
+
+    def report_doubtful(self) -> None:
+        """Report all doubtful scripts, even those behind a consumer, because the suggested option releases them all."""
+        self.errors.update(self.doubtful)
+
+    def effect_of(self, drivers: RecordedDrivers, document: DesiredUnit) -> LeavingEffect:
         """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""
-        return self.effects.get(document.unit.name) or kinds.leaving_effect(document)
+        return self.effects.get(document.unit.name) or drivers.leaving_effect(document)
 
     def note_end(self, name: str, ended: Checkpoint) -> None:
         """Fill in `confirmed` and `incomplete` from the checkpoint of a completed teardown."""

@@ -13,10 +13,10 @@ newest declarations in the source history. There can be several, because each me
 from collections.abc import Callable, Mapping, Sequence
 from typing import cast
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
@@ -66,10 +66,8 @@ class RecordedDrivers(Struct, frozen=True):
 
     driver_of: Callable[[UnitIdentity], Driver | None]
     """Returns None if the driver is not installed."""
-    policies: dict[str, DeletionPolicy] = field(default_factory=dict)
-    """Unit's uid -> the policy that overrides its recorded one. A run adds the policies of newer declarations here."""
-    warnings: list[Diagnostic] = field(default_factory=list)
-    """The run adds a warning here for each unit that it retains although the declared policy is Teardown."""
+    policies: Mapping[str, DeletionPolicy] = {}
+    """Unit's uid -> the policy of a newer declaration, which overrides the recorded one in `nyl teardown --all`."""
     is_preview: bool = False
     """In a preview, every unit counts as safe to repeat (`RecoveryPolicy.CONVERGE`), regardless of its driver."""
 

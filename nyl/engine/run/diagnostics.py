@@ -73,7 +73,7 @@ def report_diagnostics(
     # If the branch's newest commit is invalid, advise correcting it instead of leaving work to that commit's run.
     diagnostics = with_invalid_tip_fix(finished.facts.environment, problems)
     # If a unit appears to have been renamed, all warnings that this causes get the same fix.
-    return with_rename_fixes(finished.ledger, finished.leaving, diagnostics)
+    return with_rename_fixes(finished.deletions, finished.leaving, diagnostics)
 
 
 # 1. The warnings and errors
@@ -90,7 +90,7 @@ def _run_diagnostics(finished: FinishedRun) -> list[Diagnostic]:
 
     # The table in the module docstring explains which fixes get `_with_source_and_limits` or `_with_source_options`.
     diagnostics = list(upgrade_warnings(finished.prepared, finished.outcome.dispatched, snapshot))
-    diagnostics += rename_warnings(finished.ledger, finished.leaving)
+    diagnostics += rename_warnings(finished.deletions, finished.leaving)
     if finished.leaving:
         diagnostics.append(leaving_warning(environment, finished.leaving, snapshot.desired))
     if finished.outcome.stopped_by is not None:
@@ -100,7 +100,7 @@ def _run_diagnostics(finished: FinishedRun) -> list[Diagnostic]:
     diagnostics += _with_source_options(finished, skipped_by_rollback)
     diagnostics += _with_source_and_limits(finished, deletion_warnings(environment, finished.deletions))
 
-    diagnostics += finished.kinds.warnings  # about units that are retained although their policy is Teardown
+    diagnostics += finished.deletions.removals.warnings
     diagnostics += finished.ledger.takeover.warnings  # from importing dead runs
     diagnostics += _with_source_and_limits(finished, stopped_unit_warnings)
     diagnostics += _restored_unit_warnings(finished)

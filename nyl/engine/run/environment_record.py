@@ -163,5 +163,5 @@ def _former_units(finished: FinishedRun) -> tuple[FormerUnit, ...]:
     """
     snapshot = finished.ledger.snapshot
     removed = finished.deletions.record.released.keys() - finished.prepared.units.keys()
-    released = as_released(snapshot, removed, finished.facts.source_commit, finished.kinds)
+    released = as_released(snapshot, removed, finished.facts.source_commit, finished.drivers)
     return without_recorded((*former_units(snapshot), *released), finished.ledger.documents)

@@ -10,7 +10,7 @@ The subclass `Conclusion` turns these results into the run's state commit and it
 """
 
 from collections.abc import Mapping, Set
-from functools import cached_property, partial
+from functools import cached_property
 
 from msgspec import Struct
 
@@ -52,7 +52,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
     """Which units started, how they ended, and what stopped the run."""
     only: frozenset[str] | None
     """The units selected with --unit, or None without that option."""
-    kinds: RecordedDrivers
+    drivers: RecordedDrivers
     """Finds the drivers of recorded units, which the source commit may no longer declare."""
     deletions: Deletions
     """The teardowns and other results of the units that leave."""
@@ -193,6 +193,5 @@ class FinishedRun(Struct, frozen=True, dict=True):
         if self.only is not None:
             return ()
         # Use the documents from before the run marked these units for deletion.
-        recorded = recorded_before(self.ledger, self.deletions.settlement)
-        effect = partial(self.deletions.effect_of, self.kinds)
-        return find_leaving(recorded, self.prepared.units.keys(), self.prepared.why_leaving, effect)
+        recorded = recorded_before(self.ledger, self.deletions.marks)
+        return find_leaving(recorded, self.prepared.units.keys(), self.prepared.why_leaving, self.deletions.effect_of)

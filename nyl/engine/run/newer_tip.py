@@ -37,7 +37,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.unit_versions import UnitVersions
-from nyl.engine.removal.teardowns import LifecycleWork
+from nyl.engine.removal.removals import Removals
 from nyl.engine.resolution.branch_tips import newer_tip
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules import ancestry
@@ -59,25 +59,26 @@ def check_tip(
     invocation: Invocation,
     own: OwnInputs,
     resolver: Resolver,
-    lifecycle: LifecycleWork,
+    removals: Removals,
     slots: SlotPool | None,
     limits: RunLimits,
 ) -> "NewerTip | None":
     """Return the newer tip if a run with work is behind it. Raises NYL-SOURCE-SUPERSEDED.
 
     `own` evaluates the units' inputs at the source commit. `resolver` has the status of the declared units, and
-    `lifecycle` has the leaving ones. `slots` are the checkouts in which fingerprint commands run.
+    `removals` has the leaving ones. `slots` are the checkouts in which fingerprint commands run.
     """
     ledger = resolver.ledger
     executions = _pending_executions(resolver, limits.executable_units)
-    deletions = _pending_deletions(lifecycle, ledger, limits)
+    deletions = _pending_deletions(removals, ledger, limits)
     # A run without work can do no harm, so it need not fetch the tip.
     if not (executions or deletions or ledger.renames):
         return None
     commit = newer_tip(invocation.workspace, own.prepared, ledger.snapshot)
     if commit is None:
         return None
-    teardowns = [each for each in deletions.values() if lifecycle.kinds.leaving_effect(each) is LeavingEffect.TEARDOWN]
+    effect_of = removals.drivers.leaving_effect
+    teardowns = [each for each in deletions.values() if effect_of(each) is LeavingEffect.TEARDOWN]
     tip = NewerTip(invocation, own, ledger, slots, commit)
     tip.check(executions, deletions, teardowns)
     return tip
@@ -91,12 +92,12 @@ def _pending_executions(resolver: Resolver, only: frozenset[str] | None) -> list
     return [name for name, status in statuses.items() if status in (*_HAS_WORK, DecisionStatus.BLOCKED)]
 
 
-def _pending_deletions(lifecycle: LifecycleWork, ledger: Ledger, limits: RunLimits) -> dict[str, DesiredUnit]:
+def _pending_deletions(removals: Removals, ledger: Ledger, limits: RunLimits) -> dict[str, DesiredUnit]:
     """Return the units that the run would tear down, retain or release because its source commit lacks them."""
     if limits.executable_units:  # A run with --unit deletes nothing.
         return {}
     deletions = {}
-    for name, document in lifecycle.outside(ledger).items():
+    for name, document in removals.leaving_units(ledger).items():
         # A held unit stays, and a teardown that was started or requested no longer depends on the source commit.
         if ledger.is_held(name) or is_requested_or_started(document):
             continue

@@ -33,7 +33,7 @@ from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.runners import runner_name
-from nyl.engine.removal.teardowns import LifecycleWork
+from nyl.engine.removal.teardown_record import TeardownRecord
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held
 from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.rules.teardown import TeardownStatus
@@ -185,17 +185,17 @@ class Run(ABC):
         """Return the result of the run."""
 
     def _record_fail_fast_cause(
-        self, lifecycle: LifecycleWork, awaiting: Iterable[str] = (), ready: Iterable[str] = ()
+        self, teardowns: TeardownRecord, awaiting: Iterable[str] = (), ready: Iterable[str] = ()
     ) -> None:
         """With --fail-fast, a missing approval stops the run as a failure does. Record that unit for the report.
 
         Subclasses call this after the units have run. They pass the executions that are `awaiting` approval or `ready`,
-        and `lifecycle` adds the teardowns.
+        and `teardowns` has the status of the leaving units.
         """
         if not self._fail_fast:
             return
-        all_awaiting = (*awaiting, *lifecycle.status(TeardownStatus.UNAPPROVED))
-        all_ready = (*ready, *lifecycle.status(TeardownStatus.READY))
+        all_awaiting = (*awaiting, *teardowns.having(TeardownStatus.UNAPPROVED))
+        all_ready = (*ready, *teardowns.having(TeardownStatus.READY))
         blame_missing_approval(self._outcome, all_awaiting, all_ready)
 
     def _scheduler(self, session: Session, facts: RunFacts) -> Scheduler:

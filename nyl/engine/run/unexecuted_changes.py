@@ -73,7 +73,7 @@ def _unselected_lifecycle_changes(finished: FinishedRun) -> set[str]:
         return set()
     # `moves` has the lifecycle changes that the run made at its start, such as from active to deleting for a unit that
     # is no longer declared.
-    with_new_lifecycle = finished.deletions.settlement.moves.keys()
+    with_new_lifecycle = finished.deletions.marks.transitions.keys()
     imported = finished.ledger.takeover.touched  # the units that the import of dead runs has changed
     included = finished.only | imported | {*finished.outcome.dispatched, *finished.ledger.renames.values()}
     return with_new_lifecycle - included

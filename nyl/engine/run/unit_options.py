@@ -57,11 +57,11 @@ def _check(
     check_unit_names(name, named | allowed, known)
     if request.deletions.only:
         check_leaving(name, approvals, leaving)
-    kinds = RecordedDrivers(invocation.workspace.recorded_driver)
+    drivers = RecordedDrivers(invocation.workspace.recorded_driver)
 
     def reports_digest(unit: str) -> bool:
         if unit in leaving:
-            return kinds.reports_digest(leaving[unit])
+            return drivers.reports_digest(leaving[unit])
         return prepared.units[unit].has_plan
 
     check_approvable(name, approvals, known, reports_digest)

@@ -17,7 +17,6 @@ from nyl.engine.model.requests import ApprovalChoice, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.prepare.states import States
 from nyl.engine.rules.ledger import Edits, Ledger
-from nyl.engine.rules.requested_teardowns import TeardownOptions
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState, Work
 from nyl.units.commands.driver import CommandDriver
@@ -39,24 +38,22 @@ from tests.engine.builders import (
     uncertain,
 )
 from tests.engine.projects import initialised, reconciled, refusal, workspace
-from tests.engine.removal.estates import FACTS, REMOVED, deployed, removable, work_of
+from tests.engine.removal.estates import FACTS, REMOVED, deployed, removable, requested
 from tests.engine.rules.tables import REQUEST, REQUESTED, deleting, table, with_identity
 from tests.support.worlds.world import World
 
 
 def conclude(estate: Estate, *names: str, outcome: Any = REMOVED, ledger: Ledger | None = None) -> TeardownConclusion:
     """Request the teardown of some units, and end each one that may start with `outcome`."""
-    work = work_of(estate)
-    ledger = ledger or estate.ledger()
-    work.record_requests(ledger, ledger.documents.keys() & names, TeardownOptions(REQUEST))
-    teardowns = work.agenda(ledger, frozenset(names))
+    agenda = requested(estate, names, ledger=ledger, only=frozenset(names))
+    ledger = agenda.ledger
     run = RunOutcome()
-    for name in reversed(teardowns.ready(())):
+    for name in reversed(agenda.ready(())):
         run.dispatched.append(name)
-        run.ended[name] = Ended(teardowns.begin(name), outcome, NOW, NOW, 0)
+        run.ended[name] = Ended(agenda.begin(name), outcome, NOW, NOW, 0)
         ledger.apply(Edits({name: run.ended[name].started.document}))
-        ledger.apply(Edits(results={name: teardowns.checkpoint(run.ended[name])}))
-    return TeardownConclusion(FACTS, ledger, run, work.deletions(ledger, run), frozenset(names), REQUEST)
+        ledger.apply(Edits(results={name: agenda.checkpoint(run.ended[name])}))
+    return TeardownConclusion(FACTS, ledger, run, agenda.teardowns.deletions(run), frozenset(names), REQUEST)
 
 
 def rows(report: TeardownConclusion | EnvironmentReport) -> list[tuple[str, str]]:

@@ -1,14 +1,21 @@
 """Deployed and removed units in memory, for the tests of teardowns."""
 
+from collections.abc import Iterable
 from typing import Any
 
 from nyl.core.structs import replace
 from nyl.engine.execution.records import RunFacts
-from nyl.engine.removal.teardowns import LifecycleWork
+from nyl.engine.removal.removals import Removals
+from nyl.engine.removal.teardown_agenda import TeardownAgenda
+from nyl.engine.removal.teardown_requests import decide_requests
+from nyl.engine.removal.teardowns import Teardowns
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.requested_teardowns import TeardownOptions
 from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.project.units import RenderedUnit
 from nyl.units.outcomes import Removed
-from tests.engine.builders import RUN, Estate, S, unit
+from tests.engine.builders import RUN, Estate, S, mark_leaving, unit
+from tests.engine.rules.tables import REQUEST
 
 ALLOWED = TeardownPermissions(allow_teardown=True)
 FACTS = RunFacts("dev", RUN, S, S, S)
@@ -31,5 +38,38 @@ def deployed(*units: RenderedUnit) -> Estate:
     return left(stay=units)
 
 
-def work_of(estate: Estate, permissions: TeardownPermissions = ALLOWED, **fields: Any) -> LifecycleWork:
-    return replace(estate.lifecycle(FACTS, permissions, lambda *_: REMOVED, deletes=True), **fields)
+def agenda(
+    estate: Estate, permissions: TeardownPermissions = ALLOWED, only: Any = None, **fields: Any
+) -> TeardownAgenda:
+    """Return the teardowns of a reconcile. `fields` replace those of its removals, checks or runner."""
+    ledger = estate.ledger()
+    removals = mark_leaving(_with_fields(estate.removals(FACTS), fields), ledger)
+    return _agenda(estate, removals, ledger, permissions, only, fields)
+
+
+def requested(
+    estate: Estate,
+    names: Iterable[str] | None = None,
+    permissions: TeardownPermissions = ALLOWED,
+    ledger: Ledger | None = None,
+    only: Any = None,
+    **fields: Any,
+) -> TeardownAgenda:
+    """Return the teardowns of `nyl teardown` for some units, or with --all."""
+    ledger = ledger or estate.ledger()
+    removals = estate.removals(FACTS)
+    options = TeardownOptions(REQUEST, everything=names is None)
+    ledger.apply(decide_requests(removals, ledger, set(ledger.documents if names is None else names), options))
+    return _agenda(estate, removals, ledger, permissions, only, fields)
+
+
+def _agenda(
+    estate: Estate, removals: Removals, ledger: Ledger, permissions: TeardownPermissions, only: Any, fields: Any
+) -> TeardownAgenda:
+    checks = _with_fields(estate.checks(permissions), fields)
+    runner = _with_fields(estate.runner(lambda *_: REMOVED), fields)
+    return TeardownAgenda(Teardowns(removals, checks, ledger, only), runner)
+
+
+def _with_fields(value: Any, fields: Any) -> Any:
+    return replace(value, **{name: fields[name] for name in value.__struct_fields__ if name in fields})

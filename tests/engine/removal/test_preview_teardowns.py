@@ -65,8 +65,9 @@ class Executor:
 
 def remove(executor, document, corrected=None, removal=DOWN):
     """Return the outcome of a unit's teardowns, `released`, or the code of the error that prevents them."""
-    teardowns = PreviewTeardowns(executor, {"db": corrected} if corrected else {}, removal)
-    if teardowns.is_shared(document, None):
+    teardowns = PreviewTeardowns(executor, lambda _: None, {"db": corrected} if corrected else {}, removal)
+    if warning := teardowns.check_sharing(document).release_warning:
+        teardowns.warn(warning)
         return "released"
     unit = teardowns.read([document])["db"]
     if isinstance(unit, NylError):

@@ -13,9 +13,9 @@ from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironm
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.removal.removal_checks import check_removals
+from nyl.engine.removal.removal_checks import CheckedRemovals, check_removals
 from nyl.engine.removal.removal_evidence import deletion_policies
-from nyl.engine.removal.requested_checks import commits_for_exclusions, record_protected_units
+from nyl.engine.removal.requested_checks import commits_for_exclusions, find_protected_units
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.declarations import RecordedDrivers
 from nyl.engine.rules.ledger import Ledger
@@ -34,6 +34,7 @@ RETAIN = DeletionPolicy.RETAIN
 TEARDOWN = DeletionPolicy.TEARDOWN
 FILE = "units/db.yaml"
 OLD = "units/old.yaml"
+DRIVERS = RecordedDrivers(lambda _: COMMAND)
 MISSING = "f" * 40
 ENCRYPTED = b"\0GITCRYPT\0" + b"\xff" * 100
 DEV = environment(labels={"zone": "eu"}, match_labels={"tier": "a"})
@@ -387,9 +388,8 @@ PROMOTED = {"promotion_path": "path"}
 def test_tearing_down_an_environment_obeys_a_retain_in_any_current_commit(
     branches: Branches, setting: Mapping[str, Any], expected: DeletionPolicy | None
 ) -> None:
-    kinds = RecordedDrivers(lambda _: COMMAND)
-    record_protected_units(*branches.setting(**setting), kinds)
-    assert kinds.policies.get("uid-db") == expected
+    protected = find_protected_units(*branches.setting(**setting), DRIVERS)
+    assert protected.policies.get("uid-db") == expected
 
 
 @table(
@@ -403,9 +403,8 @@ def test_tearing_down_an_environment_obeys_a_retain_in_any_current_commit(
 def test_the_source_option_selects_the_policies_of_one_commit(
     branches: Branches, source: Mapping[str, Any], override: str, expected: DeletionPolicy
 ) -> None:
-    kinds = RecordedDrivers(lambda _: COMMAND)
-    record_protected_units(*branches.setting("base", **source), kinds, branches.commits[override])
-    assert kinds.policies == {"uid-db": expected}
+    protected = find_protected_units(*branches.setting("base", **source), DRIVERS, branches.commits[override])
+    assert protected.policies == {"uid-db": expected}
 
 
 @table("is_spared, expected", {"spared": (True, RETAIN), "active": (False, TEARDOWN)})
@@ -415,24 +414,21 @@ def test_only_a_spared_unit_gets_a_retain_from_another_branch(
     where, dev, _ = branches.setting("base", commit="base")
     base = branches.commits["base"]
     document = recorded(base, lifecycle=LifecycleState.RETAINED, spared_since=base) if is_spared else recorded(base)
-    kinds = RecordedDrivers(lambda _: COMMAND)
-    record_protected_units(where, dev, ledger_of(document, None), kinds)
-    assert kinds.policies == {"uid-db": expected}
+    protected = find_protected_units(where, dev, ledger_of(document, None), DRIVERS)
+    assert protected.policies == {"uid-db": expected}
 
 
 def test_a_spared_unit_is_torn_down_with_its_environment_if_no_branch_retains_it(alone: World) -> None:
     (first,) = commit(alone, DB)
     ledger = ledger_of(recorded(first, lifecycle=LifecycleState.RETAINED, spared_since=first), first)
-    kinds = RecordedDrivers(lambda _: COMMAND)
-    record_protected_units(workspace(alone), DEV, ledger, kinds)
-    assert kinds.policies == {"uid-db": TEARDOWN}
+    protected = find_protected_units(workspace(alone), DEV, ledger, DRIVERS)
+    assert protected.policies == {"uid-db": TEARDOWN}
 
 
 def test_an_unreachable_remote_stops_the_teardown_of_an_environment(offline: World) -> None:
     (first,) = commit(offline, DB)
-    kinds = RecordedDrivers(lambda _: COMMAND)
     ledger = ledger_of(recorded(first), first)
-    refusal(lambda: record_protected_units(workspace(offline), DEV, ledger, kinds), Code.REMOTE_UNAVAILABLE)
+    refusal(lambda: find_protected_units(workspace(offline), DEV, ledger, DRIVERS), Code.REMOTE_UNAVAILABLE)
 
 
 @table(
@@ -444,9 +440,8 @@ def test_an_unreachable_remote_stops_the_teardown_of_an_environment(offline: Wor
 )
 def test_the_remote_is_not_needed_if_no_policy_can_keep_a_unit(offline: World, document: DesiredUnit) -> None:
     (first,) = commit(offline, DB)
-    kinds = RecordedDrivers(lambda _: COMMAND)
-    record_protected_units(workspace(offline), DEV, ledger_of(document, first), kinds)
-    assert kinds.policies == {}
+    protected = find_protected_units(workspace(offline), DEV, ledger_of(document, first), DRIVERS)
+    assert protected.policies == {}
 
 
 @pytest.mark.parametrize("is_promoted", [False, True])
@@ -454,9 +449,8 @@ def test_tearing_down_a_target_fetches_nothing_if_no_commit_was_deployed(offline
     (first,) = commit(offline, KEPT)
     staging = replace(DEV, source=EnvironmentSource(**PROMOTED))
     ledger = ledger_of(recorded(first), None, promotions={"path": Promoted(first)} if is_promoted else {})
-    kinds = RecordedDrivers(lambda _: COMMAND)
-    record_protected_units(workspace(offline), staging, ledger, kinds)
-    assert kinds.policies == {"uid-db": RETAIN}
+    protected = find_protected_units(workspace(offline), staging, ledger, DRIVERS)
+    assert protected.policies == {"uid-db": RETAIN}
 
 
 @pytest.mark.parametrize(("is_unprotected", "expected"), [(False, RETAIN), (True, TEARDOWN)])
@@ -465,9 +459,8 @@ def test_only_an_allowed_source_removes_a_recorded_retain(
 ) -> None:
     where, dev, _ = branches.setting("fix", unprotected=is_unprotected)
     document = with_spec(recorded(branches.commits["main"]), deletionPolicy="Retain")
-    kinds = RecordedDrivers(lambda _: COMMAND)
-    record_protected_units(where, dev, ledger_of(document, None), kinds)
-    assert kinds.policies == {"uid-db": expected}
+    protected = find_protected_units(where, dev, ledger_of(document, None), DRIVERS)
+    assert protected.policies == {"uid-db": expected}
 
 
 @table(
@@ -513,13 +506,19 @@ class Fork(NamedTuple):
     hotfix: str
 
     def check(self, ledger: Ledger, source: str, head: str = "", *, spares: bool = True, **units: CheckedUnit) -> int:
-        """Check the removals of a commit that declares only `units`, and return the number of warnings."""
+        """Apply the checks to the ledger, and return the number of warnings."""
+        checked = self.checked(ledger, source, head, spares=spares, **units)
+        ledger.apply(checked.edits)
+        return len(checked.warnings)
+
+    def checked(self, ledger: Ledger, source: str, head: str, *, spares: bool = True, **units: Any) -> CheckedRemovals:
+        """Check the removals of a commit that declares only `units`."""
         self.world.git("checkout", "-q", "--detach", head or source)
         where = workspace(self.world)
         rendered = RenderedEnvironment(DEV, Source(source), where.partial_project_at(source), Rendering({}))
         prepared = PreparedEnvironment(rendered, units, (), {}, {})
         forks = Forks(where, prepared, States(where).store(DEV), ledger) if spares else None
-        return len(check_removals(prepared, ledger, where, forks))
+        return check_removals(prepared, ledger, where, forks)
 
 
 @pytest.fixture(scope="module")
@@ -631,5 +630,5 @@ def test_a_unit_is_rolled_back_if_a_newer_checkout_enables_it(
     fork: Fork, source: str, head: str, expected: Any
 ) -> None:
     ledger = ledger_of(recorded(fork.added), fork.added)
-    fork.check(ledger, getattr(fork, source), getattr(fork, head))
-    assert ledger.rolled_back == expected
+    checked = fork.checked(ledger, getattr(fork, source), getattr(fork, head))
+    assert checked.rolled_back == expected

@@ -6,10 +6,11 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironment
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.removal.look_alikes import LookAlike
 from nyl.engine.removal.rename_warnings import is_guess
-from nyl.engine.removal.twins import TwinSearch, record_twins, surviving_twins
+from nyl.engine.removal.twins import TwinSearch, find_twins, surviving_twins
 from nyl.engine.rules.declarations import RecordedDrivers
-from nyl.engine.rules.ledger import Ledger, LookAlike
+from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.takeover import Takeover
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import Attempts, EnvironmentRecord, LifecycleState
@@ -78,8 +79,9 @@ def look_alikes(commits, ledger, source, history=None):
     prepared = PreparedEnvironment(
         RenderedEnvironment(dev, Source(commit), where.worktree, rendering), units, (), {}, {}
     )
-    record_twins(where, prepared, ledger, history)
-    return {name: each.address + ("" if each.shares_resources else "?") for name, each in ledger.look_alikes.items()}
+    found = find_twins(where, prepared, ledger, history)
+    ledger.apply(found.edits)
+    return {name: each.address + ("" if each.shares_resources else "?") for name, each in found.look_alikes.items()}
 
 
 OLD = applied("old", DOWN)

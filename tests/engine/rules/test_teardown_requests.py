@@ -5,7 +5,7 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, LeavingEffect, UnitReport
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
-from nyl.engine.removal.leaving import with_request
+from nyl.engine.removal.leaving import mark_for_request
 from nyl.engine.rules.attempts import with_attempts, without_start
 from nyl.engine.rules.confirmations import may_be_torn_down
 from nyl.engine.rules.declarations import RecordedDrivers
@@ -227,7 +227,8 @@ def test_such_a_script_needs_no_other_request_if_it_is_named_or_in_a_preview(opt
     script = with_spec(FAILED_SCRIPT, teardown=["true"])
     state = snapshot((script, None))
     ledger = Ledger(replace(state, record=replace(state.record, preview=preview)), lambda *_: {})
-    assert is_requested_or_started(with_request(ledger, "db", options, RecordedDrivers(lambda _: None))) is is_requested
+    marked = mark_for_request(ledger, "db", options, RecordedDrivers(lambda _: None), successor=None)
+    assert is_requested_or_started(marked) is is_requested
 
 
 SKIPPED = without_unproven_request(FAILED_SCRIPT, with_teardown_request(FAILED_SCRIPT, ALL, TEARDOWN), None)

@@ -14,10 +14,9 @@ from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.limits import RunLimits
 from nyl.engine.rules.run_rules import RunRules
-from nyl.engine.rules.teardown import TeardownPermissions
 from nyl.engine.run.newer_tip import NewerTip, check_tip
 from nyl.engine.run.own_inputs import own_inputs
-from tests.engine.builders import DESIRED, RUN, Estate, S
+from tests.engine.builders import DESIRED, RUN, Estate, S, mark_leaving
 from tests.git.building import PatientClock
 from tests.support.worlds.world import World
 
@@ -65,12 +64,11 @@ class Branch:
         """Check the job against the branch."""
         estate = self.estate
         facts = RunFacts("dev", RUN, S, S, DESIRED)
-        lifecycle = estate.lifecycle(facts, TeardownPermissions(), None, deletes=True)
         ledger = estate.ledger()
-        lifecycle.mark_leaving(ledger)
+        removals = mark_leaving(estate.removals(facts), ledger)
         ledger.renames.update(self.renames)
         resolver = estate.resolver(ledger, self.rules)
-        return check_tip(self.invocation, self.own, resolver, lifecycle, self.slots, RunLimits(only=only))
+        return check_tip(self.invocation, self.own, resolver, removals, self.slots, RunLimits(only=only))
 
     def objection(self) -> str:
         """Return what a newer commit does to stop the job, or ""."""

@@ -15,15 +15,13 @@ from nyl.engine.removal.deletion_marks import (
     keeps_resources,
     may_be_recreated,
 )
-from nyl.engine.removal.leaving import (
-    mark_leaving_units,
-    with_request,
-)
+from nyl.engine.removal.leaving import decide_marks, mark_for_request
 from nyl.engine.removal.leaving_reports import recorded_before
+from nyl.engine.removal.look_alikes import LookAlike
 from nyl.engine.removal.teardown_record import remaining_resources
 from nyl.engine.removal.teardown_results import driver_options, reclassify_failed_plan, teardown_checkpoint
 from nyl.engine.rules.declarations import RecordedDrivers
-from nyl.engine.rules.ledger import Ledger, LookAlike
+from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import LifecycleChange
 from nyl.engine.rules.requested_teardowns import TeardownOptions
 from nyl.project.units import DeletionPolicy
@@ -97,17 +95,20 @@ def test_an_incarnation_is_on_its_way_out_from_its_deletion_on_held_or_not(
     assert is_marked_for_deletion(document, {document.unit.name: owned} if owned else {}) is outside
 
 
-KINDS = RecordedDrivers(lambda _: COMMAND)
+DRIVERS = RecordedDrivers(lambda _: COMMAND)
 REMOVABLE = with_spec(ACTIVE, teardown=["./down.sh"])
 APPLIED = observed(receipt=receipt())
 DECOMMISSION = replace(OMISSION, reason=DeletionReason.DECOMMISSION)
 
 
 def ledger_of(*documents, **fields):
-    look_alikes = fields.pop("look_alikes", {})
-    ledger = Ledger(snapshot(*((each, observed(each.unit.name, receipt())) for each in documents)), dict, **fields)
-    ledger.note_look_alikes(look_alikes)
-    return ledger
+    return Ledger(snapshot(*((each, observed(each.unit.name, receipt())) for each in documents)), dict, **fields)
+
+
+def mark(ledger, owned, drivers, *, deletes, **look_alikes):
+    marks = decide_marks(ledger, owned, drivers, look_alikes, deletes=deletes)
+    ledger.apply(marks.edits)
+    return marks
 
 
 @table(
@@ -115,8 +116,8 @@ def ledger_of(*documents, **fields):
     {"a twin": (LookAlike(unit("new"), True), "new"), "only similar": (LookAlike(unit("new"), False), None)},
 )
 def test_a_leaving_unit_records_the_unit_that_shares_its_resources(similar, successor):
-    ledger = ledger_of(REMOVABLE, look_alikes={"db": similar})
-    mark_leaving_units(ledger, {}, KINDS, deletes=True)
+    ledger = ledger_of(REMOVABLE)
+    mark(ledger, {}, DRIVERS, deletes=True, db=similar)
     assert ledger.changed_documents["db"].deletion.successor == successor
 
 
@@ -130,15 +131,15 @@ def test_a_leaving_unit_records_the_unit_that_shares_its_resources(similar, succ
     },
 )
 def test_a_run_that_deletes_nothing_still_lets_units_return(document, owned, deletes, changed):
-    settlement = mark_leaving_units(ledger_of(document), owned, KINDS, deletes=deletes)
-    assert bool(settlement.moves) is changed
+    marks = mark(ledger_of(document), owned, DRIVERS, deletes=deletes)
+    assert bool(marks.transitions) is changed
 
 
 def test_a_leaving_unit_without_an_incarnation_is_dropped():
     ledger = ledger_of(without_incarnation(ACTIVE), with_spec(desired("web"), teardown=["./down.sh"]))
-    settlement = mark_leaving_units(ledger, {}, KINDS, deletes=True)
-    assert (ledger.dropped, settlement.having(LifecycleChange.LEFT)) == ({"db"}, ("web",))
-    assert recorded_before(ledger, settlement) == ledger.snapshot.desired
+    marks = mark(ledger, {}, DRIVERS, deletes=True)
+    assert (ledger.dropped, marks.having(LifecycleChange.LEFT)) == ({"db"}, ("web",))
+    assert recorded_before(ledger, marks) == ledger.snapshot.desired
 
 
 @table(
@@ -151,9 +152,7 @@ def test_a_leaving_unit_without_an_incarnation_is_dropped():
 )
 def test_only_a_leaving_unit_takes_a_newer_deletion_policy(document, owned, policy):
     ledger = ledger_of(document)
-    mark_leaving_units(
-        ledger, owned, RecordedDrivers(lambda _: COMMAND, {"uid-db": DeletionPolicy.RETAIN}), deletes=True
-    )
+    mark(ledger, owned, RecordedDrivers(lambda _: COMMAND, {"uid-db": DeletionPolicy.RETAIN}), deletes=True)
     assert ledger.desired_of("db").resolved_spec.get("deletionPolicy") == policy
 
 
@@ -162,7 +161,7 @@ def test_only_a_leaving_unit_takes_a_newer_deletion_policy(document, owned, poli
     {"without a twin": ({}, REQUEST), "with a twin": ({"db": LookAlike(unit("new"), True)}, None)},
 )
 def test_a_decommission_does_not_request_the_teardown_of_a_twin(twins, requested):
-    document = with_request(ledger_of(REMOVABLE, look_alikes=twins), "db", TeardownOptions(REQUEST, True), KINDS)
+    document = mark_for_request(ledger_of(REMOVABLE), "db", TeardownOptions(REQUEST, True), DRIVERS, twins.get("db"))
     assert document.deletion.requested == requested
 
 
@@ -182,7 +181,7 @@ TOMBSTONE = replace(REMOVABLE, lifecycle=LifecycleState.RETAINED)
     },
 )
 def test_a_decommission_keeps_the_resources_of_retained_units(document, stored, expected):
-    assert keeps_resources(document, stored, KINDS) is expected
+    assert keeps_resources(document, stored, DRIVERS) is expected
 
 
 @table(
@@ -195,7 +194,7 @@ def test_a_decommission_keeps_the_resources_of_retained_units(document, stored, 
     },
 )
 def test_a_tombstone_with_nothing_to_retain_keeps_only_its_receipt(document, expected):
-    assert keeps_only_receipt(document, KINDS) is expected
+    assert keeps_only_receipt(document, DRIVERS) is expected
 
 
 @table(
