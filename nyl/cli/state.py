@@ -71,7 +71,7 @@ def init_command(
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.state import initialize_state, initialize_states, reinitialize_state
+    from nyl.engine.commands.state_init import initialize_state, initialize_states, reinitialize_state
     from nyl.engine.model.results import ReportKind
 
     if everything and not selected.is_empty:

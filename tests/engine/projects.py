@@ -10,7 +10,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.commands.reconcile import reconcile
-from nyl.engine.commands.state import initialize_state
+from nyl.engine.commands.state_init import initialize_state
 from nyl.engine.model.events import Event
 from nyl.engine.model.requests import PlanRequest, Proposal, ReconcileRequest, Selection, SourceChoice
 from nyl.engine.model.results import Report
