@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import CommandLine, Sentence
-from nyl.engine.execution.approvals import approval_warnings
+from nyl.engine.execution.approval_warnings import approval_warnings
 from nyl.engine.model.results import UnitReport
 from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolutions import Resolution

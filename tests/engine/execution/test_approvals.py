@@ -4,7 +4,8 @@ import pytest
 
 from nyl.core.diagnostics import NylError, Severity
 from nyl.core.structs import replace
-from nyl.engine.execution.approvals import Approvable, approval_warnings, bind_approvals, check_named
+from nyl.engine.execution.approval_warnings import approval_warnings
+from nyl.engine.execution.approvals import Approvable, bind_approvals, check_named
 from nyl.engine.model.results import Result, UnitReport
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.resolution.resolutions import Resolution
