@@ -20,7 +20,8 @@ from nyl.core.secret_forms import likely_secrets
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.policies import PolicyVersion, admission_error
+from nyl.engine.prepare.policies import PolicyVersion
+from nyl.engine.prepare.policy_validation import admission_error
 from nyl.engine.prepare.slot_pool import SlotPool
 from nyl.engine.prepare.workspace import project_secrets
 from nyl.engine.rules.permissions import Permission

@@ -1,4 +1,4 @@
-"""Load the policies that are in force, select them for a unit, and validate their declarations.
+"""Load the policies that are in force, and select them for a unit.
 
 Policies come from the checked-out commit and not from a unit's source commit, so that a rollback is checked with
 today's rules. The policies of a second commit, the "base", apply too. For a pull request, that is the tip of its base
@@ -8,12 +8,11 @@ Suppose that a policy selects the units labelled `tier: data`, and a pull reques
 commit's policies select by that commit's labels, so the base's policy still checks `db`.
 
 `PolicySet` loads and selects the policies, and `PolicyVersion.checkouts` provides each program's files.
-Separately, `policy_problems` validates the declarations.
 """
 
 import re
 import threading
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, partial
 
@@ -21,7 +20,7 @@ from msgspec import Struct
 
 from nyl.core.canonical import digest
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.model.policies import PolicyChanges
 from nyl.engine.prepare.checkouts import CheckoutRequest, SlotLayout, UnitCheckouts
 from nyl.engine.prepare.content import MAIN, CommitContent
@@ -32,7 +31,6 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, Policy
 from nyl.state.model.documents import DesiredUnit, UnitIdentity
-from nyl.units.admission import denied_requests
 
 _DECLARES_POLICY = re.compile(rb"""kind["']?\s*:\s*["']?Policy\b""", re.IGNORECASE)
 
@@ -57,7 +55,7 @@ class PolicyVersion(Struct, frozen=True):
         The directory has the policy's `files`, or the whole commit if that field is not set.
         """
         content = self.content
-        paths = None if self.policy.files is None else _declared_files(self.policy, content)
+        paths = None if self.policy.files is None else declared_files(self.policy, content)
         git_filtered_files = content.source_tree(workspace.objects, workspace.cache).filtered
         # The program must not start without its rules, because it could then pass. If the policy lists no `files`, the
         # rules may be in any submodule, so all submodules are required.
@@ -110,7 +108,7 @@ class PolicySet:
             # its new name, or else its labels in `source`.
             with self._history_lock:
                 renamed = self._history_of(environment.name).under_any_name(unit_identity, names, commit)
-            return [each.labels for each in renamed] or _labels(source, environment, names)
+            return [each.labels for each in renamed] or selected_labels(source, environment, names)
 
         return self._select(environment, names, kind=None, fallback_labels=labels_after_rename)
 
@@ -140,7 +138,7 @@ class PolicySet:
             if not policy.selects_environment(its_environment.labels):
                 continue
             if policy.unit_labels:
-                labels = _labels(candidate.project, its_environment, names, kind)
+                labels = selected_labels(candidate.project, its_environment, names, kind)
                 labels = labels or fallback_labels(candidate.content.commit)
                 if not _may_select_unit(policy, labels):
                     continue
@@ -162,69 +160,22 @@ class PolicySet:
         return ()
 
 
-def policy_problems(
-    project: Project, content: CommitContent, units: Mapping[str, Collection[CheckedUnit]], *, is_complete: bool
-) -> Iterator[Diagnostic]:
-    """Validate a project's policies. `units` has the units of each environment that is being validated.
-
-    `is_complete` means that `units` has all the project's environments. Only then is an unused policy reported.
-    """
-    for policy in project.policies.values():
-        environments = [project.environments[name] for name in units]
-        affected_environments = [each for each in environments if _checks_any(policy, project, each, units[each.name])]
-        try:
-            _declared_files(policy, content)  # raises if a glob matches no file
-        except NylError as error:
-            yield from error.at(_field_location(project, policy, "/spec/files")).diagnostics
-        for environment in affected_environments:
-            if denied := admission_error(policy, environment):
-                yield from denied.at(_field_location(project, policy, "/spec/env")).diagnostics
-        if is_complete and not affected_environments and not _selects_previews(policy, project):
-            message = f"Policy {policy.name} selects no Terraform or OpenTofu unit, so it never runs."
-            fix = "correct `spec.environmentSelector` and `spec.unitSelector`, or add their labels to the resources"
-            yield Diagnostic(Code.POLICY_UNUSED, message, fix, Severity.WARNING, location=policy.location)
-
-
-def admission_error(policy: Policy, environment: Environment) -> NylError | None:
-    """Return an error if a policy requests a variable or secret that the environment's `spec.admission` denies."""
-    denied = denied_requests(policy.spec, environment.admission)
-    if not denied:
-        return None
-    return NylError(
-        Code.ADMISSION_DENIED,
-        f"Policy {policy.name} requests {', '.join(denied)}, which environment {environment.name} does not allow.",
-        f"remove it from the policy, or add it to `spec.admission` in environment {environment.name}",
-        environment=environment.name,
-    )
-
-
-def _field_location(project: Project, policy: Policy, pointer: str) -> Location:
-    return Location(policy.location.file, project.resource_line(policy.location, pointer))
-
-
-def _checks_any(policy: Policy, project: Project, environment: Environment, units: Collection[CheckedUnit]) -> bool:
-    names = {unit.name for unit in units if unit.supports_policies}
-    is_selected = policy.selects_environment(environment.labels)
-    return is_selected and any(map(policy.selects_unit, _labels(project, environment, names)))
-
-
-def _selects_previews(policy: Policy, project: Project) -> bool:
-    return any(policy.selects_environment(template.labels) for template in project.templates.values())
-
-
 def _may_select_unit(policy: Policy, labels: _Labels) -> bool:
     are_unknown = not labels
     return are_unknown or any(map(policy.selects_unit, labels))
 
 
-def _labels(project: Project, environment: Environment, names: Collection[str], kind: str | None = None) -> _Labels:
+def selected_labels(
+    project: Project, environment: Environment, names: Collection[str], kind: str | None = None
+) -> _Labels:
+    """Return the labels of the declarations of the units `names` that the environment selects."""
     units = [unit for unit in project.units if unit.name in names]
     if kind:
         units = [unit for unit in units if unit.kind == kind]
     return [unit.labels for unit in units if environment.selects(unit.labels)]
 
 
-def _declared_files(policy: Policy, content: CommitContent) -> tuple[str, ...]:
+def declared_files(policy: Policy, content: CommitContent) -> tuple[str, ...]:
     """Return the files that a policy lists. Raises NYL-SOURCE-INPUT if one of its globs matches no file."""
     for glob in policy.files or ():
         is_exclusion = content.excluded_by(glob) is not None  # such as `!*.md`
