@@ -24,7 +24,7 @@ from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.deployment import lagging_units
 from nyl.engine.rules.overtaking import Overtaken, UnitUse, holds_to_add, overtaken_in, unit_use
-from nyl.engine.rules.rollback_choice import run_steps
+from nyl.engine.rules.rollback_advice import run_steps
 from nyl.engine.run.pauses import is_deployed
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.git.history import is_ancestor

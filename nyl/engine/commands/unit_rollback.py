@@ -25,7 +25,8 @@ from nyl.engine.prepare.environment_lookup import state_of
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.dead_runs import interrupted_reconciles
-from nyl.engine.rules.rollback_choice import RollbackChoice, RollbackSpec, deployed_commit, refusal, run_steps
+from nyl.engine.rules.rollback_advice import refusal, run_steps
+from nyl.engine.rules.rollback_choice import RollbackChoice, RollbackSpec, deployed_commit
 from nyl.engine.rules.rollback_history import rollback_promotions
 from nyl.engine.rules.rollback_holds import new_holds, restored_commit
 from nyl.engine.rules.unit_rollback_choice import (

@@ -22,7 +22,7 @@ from nyl.core.sentences import Clauses, CommandLine, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.rules.decision import needs_retry
 from nyl.engine.rules.recovery_steps import retry_command
-from nyl.engine.rules.rollback_choice import refusal, run_steps
+from nyl.engine.rules.rollback_advice import refusal, run_steps
 from nyl.engine.rules.rollback_holds import restored_commit
 from nyl.project.units import is_forward_only
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
