@@ -96,8 +96,8 @@ class RefStore(Protocol):
     def description(self) -> str:
         """The name used in messages, without credentials."""
 
-    def push(self, updates: Sequence[RefUpdate], go_on: Callable[[], bool] = always) -> PushResult:
-        """Apply the updates atomically. `go_on` decides whether to retry a push that got no response."""
+    def push(self, updates: Sequence[RefUpdate], should_continue: Callable[[], bool] = always) -> PushResult:
+        """Apply the updates atomically. `should_continue` decides whether to retry a push that got no response."""
 
     def fetch(self, *patterns: str) -> dict[str, str]:
         """Fetch the matching refs and return their object IDs by full name."""

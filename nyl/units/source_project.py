@@ -28,7 +28,7 @@ class Incarnation:
     unit: str | None = None
     obstacle: str | None = None
     """The error that prevented the lookup, if any."""
-    way_out: str = ""
+    fix: str = ""
     """The fix for `obstacle`."""
     environment: str | None = None
     """The unit's current environment, if known."""

@@ -70,7 +70,7 @@ def check_not_owned_by_unit(workspace: Workspace, published: PublishedFolder) ->
     raise NylError(
         Code.TREE_OWNED,
         f"The tree in {_describe_location(published)} is owned by {unit}{uncertainty}.",
-        lookup.way_out or Sentence("publish it with ", command("reconcile", environment, unit=lookup.unit)),
+        lookup.fix or Sentence("publish it with ", command("reconcile", environment, unit=lookup.unit)),
     )
 
 
@@ -82,7 +82,7 @@ def find_owner(workspace: Workspace, index: Index) -> Incarnation:
     * The owner was found. `unit` and `environment` are its current names.
     * The owner was removed. `exists` is false.
     * The owner is assumed to exist, because a state cannot be read, its Environment is no longer declared, or it may
-      belong to another project. `obstacle` is that reason, and `way_out` is the fix.
+      belong to another project. `obstacle` is that reason.
     """
     owner = index.owner
     if owner is None:
@@ -102,12 +102,12 @@ def find_owner(workspace: Workspace, index: Index) -> Incarnation:
         current_name = _current_name(owner.environment, snapshots)
         if current_name is None:
             obstacle = f"Environment {owner.environment} was not found in the working tree"
-            return Incarnation(exists=True, obstacle=obstacle, way_out=_RESTORE_ENVIRONMENT_FIX)
+            return Incarnation(exists=True, obstacle=obstacle, fix=_RESTORE_ENVIRONMENT_FIX)
         why_foreign = _why_foreign(workspace, index, environments[current_name], snapshots[current_name])
     except NylError as error:
-        return Incarnation(exists=True, obstacle=error.diagnostic.message.rstrip("."), way_out=error.diagnostic.fix)
+        return Incarnation(exists=True, obstacle=error.diagnostic.message.rstrip("."), fix=error.diagnostic.fix)
     if why_foreign:
-        return Incarnation(exists=True, obstacle=why_foreign, way_out=_OTHER_PROJECT_FIX)
+        return Incarnation(exists=True, obstacle=why_foreign, fix=_OTHER_PROJECT_FIX)
     return Incarnation(exists=False)
 
 

@@ -37,8 +37,8 @@ class EmbeddedRemote:
         """The repository's directory."""
         return str(self._repository.root or self._repository.git_dir)
 
-    def push(self, updates: Sequence[RefUpdate], go_on: Callable[[], bool] = always) -> PushResult:
-        """Apply the updates atomically, and reject those to checked-out branches. `go_on`, for retries, is unused."""
+    def push(self, updates: Sequence[RefUpdate], should_continue: Callable[[], bool] = always) -> PushResult:
+        """Apply the updates atomically, and reject those to checked-out branches. `should_continue`, for retries, is unused."""
         tree_by_ref = self.checked_out(update.ref for update in updates if update.new != update.expected)
         if tree_by_ref:
             refused = {update.ref: RefStatus.REFUSED for update in updates}
@@ -131,9 +131,9 @@ class LocalCopy(EmbeddedRemote):
         """The repository's directory and the remote it copies."""
         return f"{super().description} (the local copy of {self._original})"
 
-    def push(self, updates: Sequence[RefUpdate], go_on: Callable[[], bool] = always) -> PushResult:
+    def push(self, updates: Sequence[RefUpdate], should_continue: Callable[[], bool] = always) -> PushResult:
         """Apply the updates atomically. An update may expect the commit that `list` reported for its ref."""
-        return super().push([self._expect_actual(update) for update in updates], go_on)
+        return super().push([self._expect_actual(update) for update in updates], should_continue)
 
     def list(self, *patterns: str) -> dict[str, str]:
         """Return the matching refs, with the remote's commits for the followed ones while nothing is unpublished."""

@@ -47,11 +47,11 @@ class NetworkCommand(Struct, frozen=True):
     doing: str
     """The action as it appears in messages, such as `push to <url>`."""
     timeout: float = DEFAULT_TIMEOUT
-    """The seconds allowed without progress. Once nyl is cancelled or `go_on` returns False, the total time allowed."""
+    """The seconds allowed without progress. Once nyl is cancelled or `should_continue` returns False, the total time allowed."""
     settings: Sequence[tuple[str, str]] = ()
     stdin: bytes = b""
     variables: Mapping[str, str] = {}
-    go_on: Callable[[], bool] = always
+    should_continue: Callable[[], bool] = always
     """Returns whether the caller still wants the command to continue."""
     cwd: Path | None = None
     """The directory that a relative URL starts at, if it is not the repository's."""
@@ -105,7 +105,7 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
         if gateway.deadline is not None:
             return time.monotonic() > gateway.deadline
         exceeds_timeout = time.monotonic() - began > step.timeout
-        return exceeds_timeout and (gateway.is_cancelled() or not step.go_on())
+        return exceeds_timeout and (gateway.is_cancelled() or not step.should_continue())
 
     with _trace_directory(repository) as directory:
         # Git writes traces to the directory, in which the detector looks for progress.

@@ -133,7 +133,7 @@ class TrialRendering(Struct, frozen=True, dict=True):
             destination=release.namespace,
             kube_version=cluster.kube_version if cluster else None,
             api_versions=cluster.api_versions if cluster else (),
-            is_scoped=False,
+            restricts_namespaces=False,
         )
         ((_, rendered),) = render_releases(self.session, [job], {})
         return rendered

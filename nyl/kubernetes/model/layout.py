@@ -57,7 +57,7 @@ class RenderedRelease(Struct, frozen=True):
     """Sizes in bytes, in the order of `files`."""
     scopes: Mapping[KindName, KindScope] = {}
     """Scopes declared by the Release's CustomResourceDefinitions."""
-    open_kinds: Mapping[KindName, KindScope | None] = {}
+    custom_kind_scopes: Mapping[KindName, KindScope | None] = {}
     """The scope with which each kind outside `BUILT_IN_SCOPES` was rendered. None if no CRD declared it."""
     includes: Mapping[str, tuple[str, ...]] = {}
     """Each glob of `spec.include`, and the files that it matched."""

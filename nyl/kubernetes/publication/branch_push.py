@@ -36,11 +36,11 @@ def push_tree_changes(
     changes: Mapping[str, bytes | None],
     message: str,
     committer: CommitAuthor,
-    go_on: Callable[[], bool] = always,
+    should_continue: Callable[[], bool] = always,
 ) -> str:
     """Commit and push changes under the prefix, and return the commit. A value of None removes the file.
 
-    `go_on` is called before a failed push is retried, and returns False to give up, as after a cancellation.
+    `should_continue` is called before a failed push is retried, and returns False to give up, as after a cancellation.
 
     Raises NYL-PUBLISH-OUTPACED if the branch moved, NYL-PUSH-REFUSED or NYL-REMOTE-UNAVAILABLE. In these cases the
     commit was not published. Raises NYL-PUBLISH-UNKNOWN if it may have been.
@@ -54,13 +54,13 @@ def push_tree_changes(
     was_signing_required = signing.is_required
     commit = CommitWriter(place.refs.repository).write([spec])[0]
     point("after publication commit")  # Tests can inject a fault at each `point`.
-    result = _push(place.refs, RefUpdate(place.ref, commit, published.commit), go_on)
+    result = _push(place.refs, RefUpdate(place.ref, commit, published.commit), should_continue)
     point("after publication push")
     # A push can succeed although its response is lost, and a retry is then rejected because the branch has moved.
     if not result.accepted and not _was_pushed(place, commit, result):
         # If the remote rejected the commit as unsigned, the push has set `is_required`. Write it again, now signed.
-        if signing.is_required and not was_signing_required and go_on():
-            return push_tree_changes(published, changes, message, committer, go_on)
+        if signing.is_required and not was_signing_required and should_continue():
+            return push_tree_changes(published, changes, message, committer, should_continue)
         raise _push_error(place, published.commit, result)
     remember_head(place, commit)
     return commit
@@ -88,12 +88,12 @@ def with_trailers(lines: Sequence[str], trailers: Mapping[str, str]) -> str:
     return "\n".join([*lines, "", *(f"{name}: {value}" for name, value in trailers.items())]) + "\n"
 
 
-def _push(refs: RefStore, update: RefUpdate, go_on: Callable[[], bool]) -> PushResult:
+def _push(refs: RefStore, update: RefUpdate, should_continue: Callable[[], bool]) -> PushResult:
     """Push, and retry a rejection that has no known cause. Git hosts report some internal errors as rejections."""
     for attempt in attempts(refs.repository.clock.sleep, _PUSH_ATTEMPTS, NETWORK):
-        if attempt > 1 and not go_on():  # The run may have been cancelled during the pause.
+        if attempt > 1 and not should_continue():  # The run may have been cancelled during the pause.
             break
-        result = refs.push([update], go_on)
+        result = refs.push([update], should_continue)
         # After an unanswered try, `refs.push` tries again, although the first may have succeeded. The caller checks.
         is_clearly_rejected = result.statuses[update.ref] is RefStatus.REFUSED and result.tries == 1
         is_unexplained_rejection = is_clearly_rejected and not explain_push_failure(result)

@@ -124,11 +124,11 @@ def publish(
     update: TreeUpdate,
     published: PublishedFolder,
     committer: CommitAuthor,
-    go_on: Callable[[], bool] = always,
+    should_continue: Callable[[], bool] = always,
 ) -> str | None:
     """Commit and push a checked update, and return the commit, or None if it is empty.
 
-    See `push_tree_changes` for `go_on` and errors.
+    See `push_tree_changes` for `should_continue` and errors.
     """
     if update.is_empty:
         return None
@@ -137,7 +137,7 @@ def publish(
     if update.writes_index:
         changes[INDEX_PATH] = encode(update.index)
     return push_tree_changes(
-        published, changes, publication_message(tree, update.changes, nyl.__version__), committer, go_on
+        published, changes, publication_message(tree, update.changes, nyl.__version__), committer, should_continue
     )
 
 
@@ -166,13 +166,17 @@ def changed_files(index: Index, digests: Mapping[str, str]) -> tuple[ManualEdit,
 
 
 def withdraw(
-    published: PublishedFolder, withdrawal: Withdrawal, target: str, committer: CommitAuthor, go_on: Callable[[], bool]
+    published: PublishedFolder,
+    withdrawal: Withdrawal,
+    target: str,
+    committer: CommitAuthor,
+    should_continue: Callable[[], bool],
 ) -> str:
-    """Commit and push a removal, and return the commit. See `push_tree_changes` for `go_on` and errors."""
+    """Commit and push a removal, and return the commit. See `push_tree_changes` for `should_continue` and errors."""
     after = withdrawal.index
     changes: dict[str, bytes | None] = dict.fromkeys(withdrawal.removed)
     changes[INDEX_PATH] = encode(after) if after is not None else None
-    return push_tree_changes(published, changes, _message(withdrawal, target), committer, go_on)
+    return push_tree_changes(published, changes, _message(withdrawal, target), committer, should_continue)
 
 
 def _check_paths(tree: RenderedTree, place: BranchPlace) -> None:

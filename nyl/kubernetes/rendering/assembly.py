@@ -44,8 +44,8 @@ class _File(Struct, frozen=True):
 class TreeAssembly(Struct, frozen=True):
     """The parts of a tree: the declarations, the values of the Releases' inputs, and the rendered Releases."""
 
-    plan: TargetReleases
-    """The declarations of the target, its ApplicationGroups and its Releases. This is unrelated to `nyl plan`."""
+    selection: TargetReleases
+    """The declarations of the target, its ApplicationGroups and its Releases."""
     inputs: ResolvedInputs
     releases: Mapping[ReleaseAddress, RenderedRelease]
 
@@ -54,8 +54,8 @@ class TreeAssembly(Struct, frozen=True):
         problems = Problems()
         generated = dict(self._generate_objects(problems))
         extra_files = self._extra_files(generated)
-        check_folders(self.plan, problems)
-        check_includes(self.plan, self.releases, problems)
+        check_folders(self.selection, problems)
+        check_includes(self.selection, self.releases, problems)
         files = [*self._release_files(), *((path, file.facts) for path, file in extra_files.items())]
         check_objects(files, problems, dict(self._assumed_namespaces_by_path()))  # finds duplicate objects
         for problem in path_collisions(files):
@@ -63,8 +63,8 @@ class TreeAssembly(Struct, frozen=True):
         source_digests = self._source_digests(problems)
         problems.raise_any()
         all_digests = {**source_digests, **self.inputs.provenance}  # of the source files, and of the Releases' inputs
-        declared = self.plan.target
-        session = self.plan.session  # has the source commit, the project's settings and the caches
+        declared = self.selection.target
+        session = self.selection.session  # has the source commit, the project's settings and the caches
         return RenderedTree(
             target=declared.target,
             cluster=declared.cluster,
@@ -77,18 +77,18 @@ class TreeAssembly(Struct, frozen=True):
             suspended_state=self.inputs.suspended_state,  # the state files of disabled ApplicationGroups
             warnings=(
                 *self._rendering_warnings(),
-                *tree_warnings.argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
-                *tree_warnings.unused_manifests(self.plan, all_digests.keys()),
+                *tree_warnings.argocd_warnings(self.selection, self.releases, generated.values(), dict(files)),
+                *tree_warnings.unused_manifests(self.selection, all_digests.keys()),
                 *unfiltered_warnings(session.unfiltered),  # files whose Git filter is not set up
             ),
             project=session.identity,  # lets publishing detect that it would overwrite another project's tree
-            unreadable=self.plan.unreadable,  # lists the declarations that nyl cannot read, such as after a typo
-            missing_sources=self.plan.missing_sources,  # errors for ApplicationGroups whose directory is missing
+            unreadable=self.selection.unreadable,  # lists the declarations that nyl cannot read, such as after a typo
+            missing_sources=self.selection.missing_sources,  # errors for ApplicationGroups whose directory is missing
         )
 
     def _extra_files(self, generated: Mapping[str, Manifest]) -> dict[str, _File]:
         """Return the files that no Release renders: the `generated` objects, state files and placeholders."""
-        cache = self.plan.session.known
+        cache = self.selection.session.known
         files = _serialize_objects(cache, generated)
         for state_file in self.inputs.state_files:
             files[state_file.path] = _File(layout.content_facts(state_file.content), state_file.content)
@@ -99,13 +99,13 @@ class TreeAssembly(Struct, frozen=True):
 
     def _release_files(self) -> Iterator[tuple[str, FileFacts]]:
         for address, release in self.releases.items():
-            folder = self.plan.folders[address]
+            folder = self.selection.folders[address]
             for path, facts in release.files.items():
                 yield f"{folder}/{path}", facts
 
     def _empty_folders(self, generated: Collection[str]) -> Iterator[str]:
         for address, release in self.releases.items():
-            folder = self.plan.folders[address]
+            folder = self.selection.folders[address]
             if not release.files and not any(path.startswith(f"{folder}/") for path in generated):
                 yield folder
 
@@ -118,19 +118,19 @@ class TreeAssembly(Struct, frozen=True):
             unknown = tree_warnings.kinds_of_unknown_scope([release])
             if not unknown:
                 continue
-            destination = self.plan.releases[address].destination or ""
+            destination = self.selection.releases[address].destination or ""
             for path, facts in release.files.items():
                 if facts.identity and (facts.identity.group, facts.identity.kind) in unknown:
-                    yield f"{self.plan.folders[address]}/{path}", destination
+                    yield f"{self.selection.folders[address]}/{path}", destination
 
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
         # Each preview copies a template target and needs its own namespaces. So if the project has previews, an error
         # about `shop-dev` may suggest replacing the target's name, as in `shop-{{ target.metadata.name }}`.
-        has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
-        name_to_replace = self.plan.target.name if has_previews else None
+        has_previews = any(target.is_template for target in self.selection.session.declarations.targets.values())
+        name_to_replace = self.selection.target.name if has_previews else None
         try:
-            managed = managed_namespaces(self.namespace_users(), self.plan.groups, name_to_replace)
+            managed = managed_namespaces(self.namespace_users(), self.selection.groups, name_to_replace)
         except NylError as error:
             problems.add(error)
             managed = ()
@@ -138,12 +138,12 @@ class TreeAssembly(Struct, frozen=True):
             manifest = namespace.manifest()
             yield f"{self._folder_of(namespace)}/{layout.manifest_path(manifest.identity)}", manifest
         overrides = {address: release.spec.application_override for address, release in self.releases.items()}
-        for manifest in catalog_objects(self.plan, overrides, managed, problems):
+        for manifest in catalog_objects(self.selection, overrides, managed, problems):
             yield layout.catalog_path(manifest.identity), manifest
 
     def namespace_users(self) -> Iterator[NamespaceUser]:
         """Yield, for each Release, the namespaces that it deploys to and the Namespace objects that it defines."""
-        for address, declared in self.plan.releases.items():
+        for address, declared in self.selection.releases.items():
             release = self.releases[address]
             destination = (declared.destination,) if declared.destination else ()
             namespaces = (*destination, *release.spec.additional_namespaces)
@@ -151,15 +151,15 @@ class TreeAssembly(Struct, frozen=True):
             yield NamespaceUser(address, declared.group, declared.document.location, namespaces, dict(authored))
 
     def _folder_of(self, namespace: ManagedNamespace) -> str:
-        return self.plan.folders[namespace.owner] if namespace.owner else layout.dedicated_folder(namespace.name)
+        return self.selection.folders[namespace.owner] if namespace.owner else layout.dedicated_folder(namespace.name)
 
     def _source_digests(self, problems: Problems) -> dict[str, str]:
         """Return the digest of each source file. They are published as a record of the tree's origin."""
-        local_files = dict(self.plan.sources())  # by path, starting with nyl.toml and the declarations
+        local_files = dict(self.selection.sources())  # by path, starting with nyl.toml and the declarations
         remote_files: dict[str, str] = {}  # by `@git/<url>@<commit>/<path>`
         local_links: dict[str, str] = {}  # by `@link/<path>`. Remote symlinks need no digest, as a commit pins them.
         for address, release in self.releases.items():
-            remote_repository = self.plan.remote.source(self.plan.releases[address].group)
+            remote_repository = self.selection.remote.source(self.selection.releases[address].group)
             if remote_repository is not None:
                 remote_files.update({remote_repository.key(path): digest for path, digest in release.sources.items()})
                 continue
@@ -173,7 +173,9 @@ class TreeAssembly(Struct, frozen=True):
     def _rendering_warnings(self) -> tuple[Diagnostic, ...]:
         release_warnings = (warning for release in self.releases.values() for warning in release.warnings)
         kind_warnings = tree_warnings.unknown_kinds(self.releases.values())
-        return tuple(dict.fromkeys((*self.plan.warnings, *self.inputs.warnings, *release_warnings, *kind_warnings)))
+        return tuple(
+            dict.fromkeys((*self.selection.warnings, *self.inputs.warnings, *release_warnings, *kind_warnings))
+        )
 
 
 def check_sources(sources: Iterable[str], problems: Problems) -> None:

@@ -127,8 +127,8 @@ class CompiledReleases:
             self._scopes.update(record.release.scopes)
 
     def _has_old_scope(self, release: RenderedRelease) -> bool:
-        """Check whether a Release was rendered with an outdated scope for one of its custom kinds (`open_kinds`)."""
-        return any(self._scopes.get(kind) != used_scope for kind, used_scope in release.open_kinds.items())
+        """Check whether a Release was rendered with an outdated scope for one of its custom kinds."""
+        return any(self._scopes.get(kind) != used_scope for kind, used_scope in release.custom_kind_scopes.items())
 
     def _render(self, jobs: Collection[ReleaseJob], published: PublishedReleases | None = None) -> None:
         """Render jobs, or copy their files from `published`. The renderer is imported only if there is a job."""

@@ -61,7 +61,7 @@ class Placement:
     rules: NamespaceRules
     scopes: Mapping[KindName, KindScope]
     """The scopes that the CRDs known so far declare."""
-    open_kinds: dict[KindName, KindScope | None] = field(default_factory=dict)
+    custom_kind_scopes: dict[KindName, KindScope | None] = field(default_factory=dict)
     """The scope assumed for each custom kind, or None. It is still open: a later CRD that differs causes a rerender."""
     warnings: list[Diagnostic] = field(default_factory=list)
 
@@ -96,7 +96,7 @@ class Placement:
         scope = BUILT_IN_SCOPES.get(kind)
         if scope is None:
             scope = self.scopes.get(kind)
-            self.open_kinds[kind] = scope
+            self.custom_kind_scopes[kind] = scope
         return scope
 
     def _check_namespace(self, manifest: Manifest, namespace: str) -> None:

@@ -91,7 +91,7 @@ class _Record(Struct, frozen=True, rename="camel", omit_defaults=True):
     defined_kinds: dict[str, KindScope] = {}
     """`RenderedRelease.scopes`: whether each kind that the Release's CRDs define is namespaced."""
     used_kinds: dict[str, KindScope | None] = {}
-    """`RenderedRelease.open_kinds`: the scope that each custom kind was rendered with, or None if it was unknown."""
+    """`RenderedRelease.custom_kind_scopes`: the scope that each custom kind was rendered with, or None if it was unknown."""
     warnings: list[_Warning] = []
 
     @property
@@ -136,7 +136,7 @@ class PublishedReleases(Struct, frozen=True, dict=True):
             files=files,
             sizes=tuple(map(len, bodies)),
             scopes={_parse_kind(name): scope for name, scope in record.defined_kinds.items()},
-            open_kinds={_parse_kind(name): scope for name, scope in record.used_kinds.items()},
+            custom_kind_scopes={_parse_kind(name): scope for name, scope in record.used_kinds.items()},
             warnings=(*inputs.warnings, *warnings),
         )
         if _digest(self.plan, job, release) != record.digest:
@@ -181,7 +181,7 @@ def release_record(selection: TargetReleases, job: ReleaseJob, release: Rendered
         versions={"nyl": __version__, **versions},
         documents=[_Document(source, list(paths)) for source, paths in by_source],
         defined_kinds={_format_kind(kind): scope for kind, scope in release.scopes.items()},
-        used_kinds={_format_kind(kind): scope for kind, scope in release.open_kinds.items()},
+        used_kinds={_format_kind(kind): scope for kind, scope in release.custom_kind_scopes.items()},
         warnings=[_Warning(each.code, str(each.location), each.message, each.fix) for each in warnings],
     )
     return dict(msgspec.to_builtins(record))
@@ -230,7 +230,12 @@ def _digest(selection: TargetReleases, job: ReleaseJob, release: RenderedRelease
     versions = [__version__, FORMAT, selection.session.versions_of(release.tools)]
     reads = [sorted(each.items()) for each in (release.sources, release.artifacts, release.links, release.includes)]
     listings = {folder: listing_digest(job.source.tree, folder) for folder in sorted(release.folders)}
-    result = [release.files, sorted(release.scopes.items()), sorted(release.open_kinds.items()), release.warnings]
+    result = [
+        release.files,
+        sorted(release.scopes.items()),
+        sorted(release.custom_kind_scopes.items()),
+        release.warnings,
+    ]
     return digest_of([versions, job.key, reads, listings, msgspec.to_builtins(result)])
 
 

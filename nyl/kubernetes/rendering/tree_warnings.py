@@ -57,8 +57,8 @@ def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]
 
 def kinds_of_unknown_scope(releases: Iterable[RenderedRelease]) -> set[KindName]:
     """Return the API group and name of each kind of unknown scope that the Releases use."""
-    # `open_kinds` has the scope of each kind that is not built in, or None if no CRD declares it.
-    return {kind for release in releases for kind, scope in release.open_kinds.items() if scope is None}
+    # A kind's scope is None if no CRD declares it.
+    return {kind for release in releases for kind, scope in release.custom_kind_scopes.items() if scope is None}
 
 
 def _unknown_kind_fix(identity: ObjectIdentity) -> str:

@@ -6,7 +6,7 @@ Suppose that `nyl reconcile --local` has committed to the clone's own state refs
     There is no local work           push nothing
     The remote has no state          push without the lease
     The remote has no new commits    push under the remote's lease, so that no run starts from outdated state
-    The remote has new commits       push nothing, and return `has_diverged`
+    The remote has new commits       push nothing, and return `is_behind_remote`
 
 In the last case, the caller converts the local commits to run refs, whose results the next reconcile imports.
 """
@@ -44,7 +44,7 @@ class Published(Struct, frozen=True):
     tips: Mapping[str, str]
     commits: tuple[str, ...] = ()
     runs: tuple[str, ...] = ()
-    has_diverged: bool = False
+    is_behind_remote: bool = False
     """Whether nothing was pushed, because the remote has commits that the local copy lacks."""
 
 
@@ -55,7 +55,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
 
     * NYL-LEASE-HELD: a local or remote run is in progress.
     * NYL-LEASE-BROKEN: `nyl lease break` was run on the local lease, or on the remote's if there is no local work.
-    * NYL-STATE-DIVERGED: the remote's history was rewritten. This is unrelated to the result `has_diverged`.
+    * NYL-STATE-DIVERGED: the remote's history was rewritten.
     * NYL-PUSH-REFUSED: the remote rejected the push.
     """
     access = online.access
@@ -81,7 +81,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
             published = _push_under_lease(access, session)
         finally:
             session.abandon()  # This releases the lease and ignores errors, which would hide the result of the push.
-    if not published.has_diverged:
+    if not published.is_behind_remote:
         _delete_local_refs(access, work.tips)
     return published
 
@@ -102,7 +102,7 @@ def _push_under_lease(access: StateAccess, session: "Session") -> Published:
     work = local_work(access, remote_tips)  # Compute it again, because the last seen tips may be outdated.
     is_fast_forward = all(is_ancestor(access.repository, remote_tips[ref], [tip]) for ref, tip in work.ahead.items())
     if not is_fast_forward:
-        return Published(remote_tips, has_diverged=True)
+        return Published(remote_tips, is_behind_remote=True)
     if work.is_nothing:
         return Published(remote_tips)
     return _push_work(access, work, RefTips(refs, remote_tips))

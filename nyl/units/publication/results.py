@@ -143,7 +143,7 @@ def refused_owner(published: PublishedFolder, own: IndexOwner, source: SourcePro
     if lookup.obstacle is not None:  # The state could not be read.
         message = (
             f"{tree} is owned by a unit of environment {owner.environment}, which may still exist: "
-            f"{lookup.obstacle}; {lookup.way_out}"
+            f"{lookup.obstacle}; {lookup.fix}"
         )
     else:
         message = (

@@ -74,7 +74,7 @@ def test_a_state_that_cannot_be_read_may_hold_it(world: World) -> None:
     undeclared = find_owner(workspace(world), owned(environment="old"))
     assert undeclared.exists
     assert "Environment old was not found" in (undeclared.obstacle or "")
-    assert "restore the Environment" in undeclared.way_out
+    assert "restore the Environment" in undeclared.fix
 
 
 def test_an_index_without_a_state_location_is_matched_to_the_project_by_its_commit(
@@ -125,4 +125,4 @@ def test_another_projects_owner_exists_whatever_the_state_of_its_environments_na
     found = find_owner(workspace(world), owned(HERE, commit=head))
     assert found.exists
     assert "refs/heads/nyl/dev/desired of https://git.example.com/team/shop.git" in (found.obstacle or "")
-    assert "setting `owner` to null" in found.way_out
+    assert "setting `owner` to null" in found.fix

@@ -135,7 +135,10 @@ def test_unknown_kinds_are_noted_with_their_assumed_scope() -> None:
     for kind in ("Thing", "Other"):
         placement.placed(manifest("example.com/v1", kind))
     placement.placed(manifest("v1", "ConfigMap"))
-    assert placement.open_kinds == {("example.com", "Thing"): KindScope.NAMESPACED, ("example.com", "Other"): None}
+    assert placement.custom_kind_scopes == {
+        ("example.com", "Thing"): KindScope.NAMESPACED,
+        ("example.com", "Other"): None,
+    }
 
 
 def definition(spec: Any, api: str = "apiextensions.k8s.io/v1") -> Manifest:
