@@ -179,8 +179,7 @@ def _has_guessed_environment(deployment: RootDeployment) -> bool:
     """Return whether nyl has only guessed a deployment's environment, because no name in the repository shows it."""
     # If `shop/app` is next to `shop-staging/app`, nyl guesses that `shop` is the `production_directory`.
     appears_to_be_production = deployment.production_directory is not None
-    # `evidence` is what an environment was inferred from, such as file names.
-    fell_back_to_default = deployment.environment == DEFAULT and not deployment.evidence
+    fell_back_to_default = deployment.environment == DEFAULT and not deployment.inferred_from
     return appears_to_be_production or fell_back_to_default
 
 

@@ -45,7 +45,7 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
     with_resources = [unit for unit in units if may_exist(snapshot.desired[unit], snapshot.observed.get(unit))]
     # nyl keeps a dead run's results on an *evidence ref* while one of its units is uncertain. Forgetting that unit
     # makes the ref obsolete.
-    refs_to_delete = Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, deleted))
+    refs_to_delete = Consumption(evidence=obsolete_evidence(snapshot.evidence_refs, snapshot.observed, deleted))
     observed = dict.fromkeys(unit for unit in units if unit in snapshot.observed)
     return StateChange(
         DraftTransition(desired=deleted, observed=observed, summary={"units": results}, consumes=refs_to_delete),

@@ -313,7 +313,7 @@ def _unit_change(
 
 def _evidence_to_delete(snapshot: StateSnapshot, changes: Mapping[str, ObservedUnit | None]) -> Consumption:
     """Return the evidence refs that no uncertain unit needs after `changes`. A transition deletes what it consumes."""
-    return Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, changes))
+    return Consumption(evidence=obsolete_evidence(snapshot.evidence_refs, snapshot.observed, changes))
 
 
 def _require_late_result(snapshot: StateSnapshot, unit: str, run: str) -> EvidenceCheckpoint:

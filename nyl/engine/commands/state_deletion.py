@@ -148,7 +148,7 @@ def _deletion_change(snapshot: StateSnapshot) -> StateChange:
         raise _state_in_use(snapshot, remaining)
     summary = {"deleted": {"environment": snapshot.environment, "unitsWithoutIncarnation": sorted(snapshot.desired)}}
     # Also delete the *evidence refs*, on which nyl keeps the results of dead runs for `nyl recover --accept`.
-    refs_to_delete = Consumption(evidence=frozenset(snapshot.evidence))
+    refs_to_delete = Consumption(evidence=frozenset(snapshot.evidence_refs))
     final_transition = DraftTransition(summary=summary, consumes=refs_to_delete, ends=True)
     return StateChange(final_transition, details={"history": "kept on the state refs"})
 

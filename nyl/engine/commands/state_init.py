@@ -93,7 +93,7 @@ def _init_report(name: str, store: StateStore, record: StateRecord) -> Report:
     # The new state has no runs yet, so a run ref with the same branches and directory belongs to an earlier state.
     # Warn that the earlier state's units may run again.
     location = stored_location(store.refs.location)
-    run_refs = {**snapshot.runs, **snapshot.evidence}  # `evidence` has the dead runs kept for uncertain units.
+    run_refs = {**snapshot.runs, **snapshot.evidence_refs}
     earlier_runs = [run for run, ref in run_refs.items() if ref.record.location == location]
     environment_report = EnvironmentReport(
         name,

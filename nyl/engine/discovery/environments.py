@@ -81,7 +81,7 @@ def _with_chosen_environment(
     def with_chosen(deployment: RootDeployment) -> RootDeployment:
         if deployment.environment is not None and keeps_inferred:
             return deployment
-        return replace(deployment, environment=chosen, evidence="")  # only an inferred environment has `evidence`
+        return replace(deployment, environment=chosen, inferred_from="")
 
     return [with_chosen(each) if is_searched(each.directory) else each for each in deployments]
 

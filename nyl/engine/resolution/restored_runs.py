@@ -5,7 +5,7 @@ the clone and to a file. When that copy is pushed later, there are two cases:
 
 * If no other run has imported the run yet, `_merged_with_remote` adds the missing results to its run ref.
 * Otherwise, the import found no result and made `db` uncertain. `_late_results` builds a new run ref with the *late
-  result*. While `db` is uncertain, nyl keeps that ref in `snapshot.evidence`, for `nyl recover --accept` to adopt.
+  result*. While `db` is uncertain, nyl keeps that ref in `snapshot.evidence_refs`, for `nyl recover --accept` to adopt.
 
 A `RunRef` has facts about the run (`record`), each unit's start record (`desired`), and the results (`checkpoints`).
 """
@@ -173,7 +173,7 @@ def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot)
         for unit, checkpoint in saved_ref.checkpoints.items()
         if _is_result_needed(unit, saved_ref, snapshot, changed_since_run=unit in changed)
     }
-    already_pushed = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
+    already_pushed = snapshot.evidence_refs[run].checkpoints if run in snapshot.evidence_refs else {}
     # There is nothing to push if no result is needed, or if an earlier push has delivered all the needed ones.
     if all(unit in already_pushed for unit in checkpoints):
         return None

@@ -66,7 +66,7 @@ def evidence_of(unit: str, snapshot: StateSnapshot) -> tuple[EvidenceCheckpoint,
     document = snapshot.desired.get(unit)
     return tuple(
         EvidenceCheckpoint(run, ref.checkpoints[unit], _refusal(ref.checkpoints[unit], document))
-        for run, ref in sorted(snapshot.evidence.items(), reverse=True)
+        for run, ref in sorted(snapshot.evidence_refs.items(), reverse=True)
         if unit in ref.checkpoints
     )
 

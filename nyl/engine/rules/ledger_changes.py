@@ -106,5 +106,6 @@ def consumed_refs(ledger: Ledger, run: str) -> Consumption:
     return Consumption(
         runs=frozenset(snapshot.runs) - {run},  # run refs to delete
         retired=runs_needed(ledger.takeover.runs, latest_observed),  # run refs to copy to evidence refs
-        evidence=frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, latest_observed),  # copies to delete
+        evidence=frozenset(snapshot.evidence_refs)
+        - runs_needed(snapshot.evidence_refs, latest_observed),  # copies to delete
     )

@@ -68,7 +68,7 @@ def copy_state(
             return {ref: fetched.commits[ref] for ref in refs.state}
         check_free(target, fetched)  # Raises unless the refs can take a new state.
     # Evidence refs keep the checkpoints that an uncertain unit may need.
-    evidence = {refs.evidence(run): ref.commit for run, ref in snapshot.evidence.items()}
+    evidence = {refs.evidence(run): ref.commit for run, ref in snapshot.evidence_refs.items()}
     for commit in dict.fromkeys((snapshot.desired_commit, snapshot.observed_commit, *evidence.values())):
         hand_over(commit, giver=source.repository, taker=target.repository)  # Copies the Git objects between clones.
     # A mirror's tips are already in the source's history, so the new commits need only the source's tips as parents.

@@ -24,7 +24,7 @@ from nyl.state.model.documents import (
     StateRecord,
     UnitIdentity,
 )
-from nyl.state.model.snapshot import Evidence, RunRef, StateSnapshot
+from nyl.state.model.snapshot import EvidenceRefs, RunRef, StateSnapshot
 
 _T = TypeVar("_T")
 _ProducerRecord = TypeVar("_ProducerRecord", Provenance, Producer)
@@ -72,8 +72,8 @@ class Renaming(Struct, frozen=True):
             observed=self.rekey({unit: self._new_observed(document) for unit, document in state.observed.items()}),
             observations=self.rekey(observations),
             attestations=self.rekey(state.attestations),
-            # `Evidence` is a lazy mapping, so a ref is read and renamed only when it is looked up.
-            evidence=Evidence(lambda run: self.rename_run(state.evidence[run]), state.evidence),
+            # `EvidenceRefs` is a lazy mapping, so a ref is read and renamed only when it is looked up.
+            evidence_refs=EvidenceRefs(lambda run: self.rename_run(state.evidence_refs[run]), state.evidence_refs),
         )
 
     def rename_run(self, ref: RunRef) -> RunRef:

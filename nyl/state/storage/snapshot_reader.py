@@ -22,7 +22,7 @@ from nyl.state.model.documents import Hold
 from nyl.state.model.lease import dead_runs
 from nyl.state.model.refs import RunRefKind
 from nyl.state.model.renaming import with_stored_names
-from nyl.state.model.snapshot import Evidence, RunRef, StateSnapshot
+from nyl.state.model.snapshot import EvidenceRefs, RunRef, StateSnapshot
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.agreement import RECENT_COMMITS, BranchComparison
 from nyl.state.storage.codec import Origin, corrupt
@@ -65,15 +65,15 @@ def read_without_runs(access: StateAccess, fetched: RefTips, own_run: str | None
     # `nyl reconcile --worktree` deploys commits that only the state's history keeps, so a shallow clone may lack them.
     revisions = {desired.source_revision for desired in state.desired.values()}
     access.fetch_earlier({commit for revision in revisions if (commit := worktree_commit_of(revision))})
-    # Evidence is the run ref of an imported run, kept while an uncertain unit may need its checkpoints.
+    # EvidenceRefs is the run ref of an imported run, kept while an uncertain unit may need its checkpoints.
     evidence_refs = access.coordination.evidence(fetched)
 
     def read_evidence(run: str) -> RunRef:
-        # Evidence is read only on demand. Its units may have been renamed since that run.
+        # EvidenceRefs is read only on demand. Its units may have been renamed since that run.
         renamed_runs = with_stored_names({run: evidence_refs[run]}, state)
         return renamed_runs[run]
 
-    return replace(state, evidence=Evidence(read_evidence, runs=evidence_refs))
+    return replace(state, evidence_refs=EvidenceRefs(read_evidence, runs=evidence_refs))
 
 
 def checked_state_commits(access: StateAccess, fetched: RefTips, limit: int | None = RECENT_COMMITS) -> tuple[str, str]:

@@ -41,7 +41,7 @@ def known(
     """Return a state with one unit and its evidence refs."""
     evidence = {run: run_ref(run, left={"db": result}) for run, result in (left or {}).items()}
     document = HELD if held else desired()
-    return snapshot((document, observed(receipt=receipt(OTHER_KEY), condition=condition)), evidence=evidence)
+    return snapshot((document, observed(receipt=receipt(OTHER_KEY), condition=condition)), evidence_refs=evidence)
 
 
 @pytest.mark.parametrize(

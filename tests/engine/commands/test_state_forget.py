@@ -79,7 +79,7 @@ def test_an_unknown_unit_is_rejected() -> None:
 def test_evidence_that_only_a_forgotten_unit_needed_is_removed_with_it() -> None:
     late = run_ref(left={"db": checkpoint(observed(receipt=receipt()))})
     document = DROPPED["a pending teardown"]
-    state = snapshot((document, observed(condition=uncertain())), evidence={RUN: late})
+    state = snapshot((document, observed(condition=uncertain())), evidence_refs={RUN: late})
     assert forget_change(state, ["db"]).transition.consumes.evidence == {RUN}
 
 

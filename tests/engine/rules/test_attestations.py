@@ -69,7 +69,7 @@ def foreign(run, unit="smoke"):
     return {unit: Dependencies(NEEDS[unit][:1], {"infra/net": run})}
 
 
-ADOPTED = replace(state(), evidence={"run-2": run_ref("run-2")})
+ADOPTED = replace(state(), evidence_refs={"run-2": run_ref("run-2")})
 REMOVED = Checkpoint(observed("web", receipt(run=RUN)), removed=True)
 KNOWS_NET = state(foreign_runs={"infra/net": EARLIER})
 
@@ -101,7 +101,7 @@ KNOWS_NET = state(foreign_runs={"infra/net": EARLIER})
             PASSED,
         ),
         "a stored pass of an adopted run": (
-            UnitAttestations(replace(state(), evidence={EARLIER: run_ref()}), ran(web="0-older-id")),
+            UnitAttestations(replace(state(), evidence_refs={EARLIER: run_ref()}), ran(web="0-older-id")),
             PENDING,
         ),
         "a dependency without documents": (

@@ -32,6 +32,6 @@ TEARDOWN = replace(SUCCESS, work=Work.TEARDOWN)
     },
 )
 def test_only_a_receipt_for_the_desired_document_can_be_adopted(late, document, result, adoptable):
-    state = snapshot((document, None), evidence={EARLIER: run_ref(left={"db": late}), RUN: run_ref(RUN)})
+    state = snapshot((document, None), evidence_refs={EARLIER: run_ref(left={"db": late}), RUN: run_ref(RUN)})
     (found,) = evidence_of("db", state)
     assert (found.described()["result"], found.adoptable) == (result, adoptable)

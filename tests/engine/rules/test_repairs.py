@@ -183,7 +183,7 @@ def test_allowing_a_retry_does_not_settle_a_unit() -> None:
 
 def test_a_checkpoint_from_before_that_is_adopted_does_not_settle_it() -> None:
     left = {EARLIER: run_ref(left={"db": checkpoint(observed(receipt=receipt()))})}
-    state = snapshot((desired(), observed(condition=uncertain(), repair=REPAIR)), evidence=left)
+    state = snapshot((desired(), observed(condition=uncertain(), repair=REPAIR)), evidence_refs=left)
     after = accept(state, "db", EARLIER, "it was applied").transition.observed["db"]
     assert after == REPAIRED
 

@@ -143,7 +143,7 @@ def test_a_retired_run_stays_as_evidence_until_nothing_needs_it(
     assert world.names() == {*STATE, evidence_of(run)}
     session = alice.store.take(alice.request(keeps_run_ref=keeps_run_ref))
     assert session.snapshot.runs == {}
-    assert session.snapshot.evidence[run].checkpoints == {"database": uncertain("database")}
+    assert session.snapshot.evidence_refs[run].checkpoints == {"database": uncertain("database")}
     end(session, consuming(session, False, run), keeps_run_ref)
     assert world.names() == STATE
 
@@ -170,7 +170,7 @@ def test_evidence_of_a_run_that_is_retired_again_is_brought_forward(world: World
     assert taker.snapshot.runs.keys() == {session.run.run}
     taker.conclude(consuming(taker, True))
     assert world.names() == {*STATE, evidence_of(session.run.run)}
-    kept = bob.store.read().evidence[session.run.run]
+    kept = bob.store.read().evidence_refs[session.run.run]
     assert kept.checkpoints == {"database": Checkpoint(observed("database"))}
 
 
@@ -221,7 +221,7 @@ def test_a_late_result_after_a_crashed_landing_is_not_tidied(world: World, alice
 def test_unreadable_evidence_does_not_block(world: World, alice: Runner) -> None:
     world.edit(evidence_of("01a1"), "run.yaml", "kind: [")
     alice.reconcile("database")
-    evidence = alice.store.read().evidence
+    evidence = alice.store.read().evidence_refs
     assert list(evidence) == ["01a1"]
     with pytest.raises(NylError) as caught:
         evidence["01a1"]
@@ -243,7 +243,7 @@ def test_evidence_is_removed_even_with_nothing_to_write(world: World, alice: Run
     dead(alice)
     session = short(alice, imports=True)
     session.conclude(consuming(session, True))
-    (run,) = alice.store.read().evidence
+    (run,) = alice.store.read().evidence_refs
     session = short(alice)
     session.conclude(Transition("", {}, {}, consumes=Consumption(evidence=frozenset({run}))))
     assert world.names() == STATE

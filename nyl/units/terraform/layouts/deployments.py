@@ -13,7 +13,7 @@ class RootDeployment(Struct, frozen=True):
 
     directory: str
     environment: str | None = None
-    evidence: str = ""
+    inferred_from: str = ""
     """What the environment was inferred from, such as `file names`."""
     pattern: str = ""
     """Equal for the deployments that form one unit."""

@@ -148,8 +148,8 @@ def _with_pattern(deployment: RootDeployment, from_path: EnvironmentDirectory | 
         return replace(deployment, pattern=deployment.directory)
     second_environment = from_path.conflict or deployment.environment or from_path.environment
     problem = _conflict_question(from_path.environment, second_environment)
-    evidence = deployment.evidence if deployment.project else "directory names"
-    return _with_problem(replace(deployment, pattern=from_path.pattern, evidence=evidence), problem)
+    inferred_from = deployment.inferred_from if deployment.project else "directory names"
+    return _with_problem(replace(deployment, pattern=from_path.pattern, inferred_from=inferred_from), problem)
 
 
 def _conflict_question(first: str, second: str) -> AdoptionProblem | None:
@@ -179,7 +179,7 @@ def _atlantis_deployments(
     deployments = []
     for listed in projects:
         suggested = list(_project_environments(listed, from_path, is_only_project=len(projects) == 1))
-        deployment = replace(listed, environment=next(iter(suggested), None), evidence="atlantis.yaml")
+        deployment = replace(listed, environment=next(iter(suggested), None), inferred_from="atlantis.yaml")
         # Compare the chosen name with the others, if both have a known word: `prod.tfvars` contradicts `envs/dev/app`.
         conflicts = (
             _conflict_question(suggested[0], name)
@@ -247,7 +247,7 @@ def _with_hinted_environments(deployments: Sequence[RootDeployment], hints: _Hin
     if len(set(map(known_environment, hinted.values()))) < 2:
         return list(deployments)
     return [
-        replace(each, environment=hinted[each.directory], evidence="backend settings and variables")
+        replace(each, environment=hinted[each.directory], inferred_from="backend settings and variables")
         if each.environment is None and each.directory in hinted
         else each
         for each in deployments
