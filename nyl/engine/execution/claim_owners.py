@@ -93,7 +93,7 @@ def recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: Obs
         claims,
         unit.uid,
         applied=has_receipt,
-        refused=had_conflict,
+        had_conflict=had_conflict,
     )
 
 

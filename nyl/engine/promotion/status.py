@@ -139,7 +139,7 @@ def _with_pending(
         return status
     # After a rollback, a newer commit may still contain the change that was rolled back, so never call it ready.
     if (
-        search.last_promotion and search.last_promotion.pauses
+        search.last_promotion and search.last_promotion.undoes_deployment
     ):  # the last promotion was a rollback of a deployed version
         waits_for = (*search.obstacles(newest), "`nyl promote` requires --revision and --reason after a rollback")
         return replace(status, waiting=_pending(newest, waits_for))

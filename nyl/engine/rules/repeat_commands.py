@@ -94,7 +94,7 @@ def _finish_promoted_rollback_command(snapshot: StateSnapshot) -> CommandLine | 
         return None
     for promotion in snapshot.promotions.values():
         # `pauses` is true for a rollback, unless it only cancels undeployed promotions and so has nothing to finish.
-        restores_earlier_version = promotion.pauses
+        restores_earlier_version = promotion.undoes_deployment
         if not restores_earlier_version:
             continue
         awaits_reconcile = promotion.sequence > (deployed.applied_promotion_sequence or 0)

@@ -165,9 +165,9 @@ def rollback_promotions(records: Iterable[PromotionRecord]) -> list[PromotionRec
     """Return the promotions that undo a deployed version, as by promoting v1 while v2 is deployed.
 
     `record.rollback` is not enough, because it is also true if v2 is promoted again only to cancel an undeployed v3.
-    `record.pauses` excludes that case.
+    `record.undoes_deployment` excludes that case.
     """
-    return [record for record in records if record.pauses]
+    return [record for record in records if record.undoes_deployment]
 
 
 def used_promotions(run: PastRun, records: Iterable[PromotionRecord]) -> bool:

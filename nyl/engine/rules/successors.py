@@ -31,8 +31,7 @@ def _find_successor(
 ) -> Claimant | None:
     owners = list(owners)
     leaving_sources = before.get(leaving.declaration, leaving).sources
-    # `refused` means that a unit's last attempt was stopped because another unit owns the resources that it claims.
-    lost_a_conflict = {other.declaration for other in owners if other.refused and not leaving.is_same_unit(other)}
+    lost_a_conflict = {other.declaration for other in owners if other.had_conflict and not leaving.is_same_unit(other)}
     for other in unproven_units(leaving, before, declared, owners):
         # For example, `dev/db` may have become `shared/db`. The name counts only for a unit with a source directory.
         may_have_moved = other.sources and other.name == leaving.name

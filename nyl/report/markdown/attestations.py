@@ -32,7 +32,7 @@ def checks_block(sections: Sequence[EnvironmentReport]) -> Block | None:
         return text
 
     # If the table does not fit, the report says that it omits "the results of 3 checks".
-    return Block(Rank.UNCHANGED, render, tells=Part.CHECKS, times=len(rows))
+    return Block(Rank.UNCHANGED, render, content_kind=Part.CHECKS, times=len(rows))
 
 
 def _check_rows(report: EnvironmentReport) -> Iterator[list[str]]:

@@ -27,7 +27,7 @@ def commit_list_blocks(sections: Sequence[EnvironmentReport], context: MarkdownC
 def folded_commit_list_blocks(sections: Sequence[EnvironmentReport], context: MarkdownContext) -> Iterator[Block]:
     """Collapse the lists of a promotion. A workflow shows its plan below, whose alerts must stay in view."""
     for block in commit_list_blocks(sections, context):
-        yield Block(block.rank, partial(folded, "Commits in this promotion", block.full), block.tells)
+        yield Block(block.rank, partial(folded, "Commits in this promotion", block.full), block.content_kind)
 
 
 def _text(shipment: Shipment, context: MarkdownContext) -> str:

@@ -96,7 +96,7 @@ def _files_block(kind: str, paths: Sequence[str]) -> Block | None:
     return Block(
         Rank.DETAILS,
         render=partial(folded, title, items),
-        tells=Part.FILES,
+        content_kind=Part.FILES,
         times=len(paths),
         at_least=len(items),  # a lower bound on the size, so that a list that cannot fit is not rendered
         excerpt=partial(largest_fitting, render_shortened),
@@ -120,7 +120,7 @@ def _diffs_block(report: Report) -> Block | None:
     return Block(
         Rank.DETAILS,
         render,
-        tells=Part.DIFFS,
+        content_kind=Part.DIFFS,
         times=len(report.redacted_diffs),
         at_least=COLLAPSED_OVERHEAD + len(plan.text()),
         excerpt=partial(largest_fitting, render),

@@ -195,7 +195,7 @@ class PromotionRecord(Document, frozen=True):
         return {name: promoted.value for name, promoted in self.values.items()}
 
     @property
-    def pauses(self) -> bool:
+    def undoes_deployment(self) -> bool:
         """Whether the path's next promotion must name its version, as with --revision, and give a --reason.
 
         This is separate from the pause of an environment's automatic deployments.

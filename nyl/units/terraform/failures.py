@@ -37,7 +37,7 @@ def _refuse_locked(workdir: Workdir) -> None:
     """
     # The target matches no resource, so the plan does little more than take the lock, and it does not wait for it.
     options = ("-input=false", "-refresh=false", "-lock-timeout=0s", f"-target={_PROBE_TARGET}")
-    result = workdir.read("plan", "-json", *options, variables=_NO_EXTRA_ARGUMENTS)
+    result = workdir.read("plan", "-json", *options, environ=_NO_EXTRA_ARGUMENTS)
     if result.exit_code == 0:
         return
     for detail in _details(result.stdout):

@@ -105,12 +105,12 @@ def _query_backend(workdir: Workdir, state: RemoteState) -> Mapping[str, Any]:
         folder = Path(directory)
         write_private_json(folder / "main.tf.json", {"terraform": {"backend": {state.backend.type: {}}}})
         write_private_json(folder / "backend.json", state.backend.settings)
-        variables = {**workdir.environment, "TF_WORKSPACE": state.workspace, "TF_DATA_DIR": ".terraform"}
-        reader = replace(workdir, folder=folder, variables=variables, var_files=(), terragrunt=None)
+        variables = {**workdir.environ, "TF_WORKSPACE": state.workspace, "TF_DATA_DIR": ".terraform"}
+        reader = replace(workdir, folder=folder, added_environ=variables, var_files=(), terragrunt=None)
         # A plugin directory without providers prevents downloads. `init` then fails if the state has a provider's
         # resources, but it has configured the backend by then.
         options = ("-backend-config=backend.json", "-plugin-dir=.", "-lock=false")
-        reader.read(*INIT_ARGUMENTS, *options, variables={**NO_EXTRA_ARGUMENTS, "TF_CLI_ARGS_init": ""})
+        reader.read(*INIT_ARGUMENTS, *options, environ={**NO_EXTRA_ARGUMENTS, "TF_CLI_ARGS_init": ""})
         outputs: Mapping[str, Any] = reader.read_json("output", "-json", "-no-color")
         return outputs
 

@@ -153,7 +153,7 @@ def _initialize(
         remove(data)
     unit, binary = select_binary(program, unit, context, folder)
     workdir = Workdir(unit, context, binary, folder, data, _tool_variables(unit, context), _var_files(unit, context))
-    workdir = workdir.with_variables(**path_variable(binary, context.variables, workdir.temporary_path("tool-bin")))
+    workdir = workdir.with_environ(**path_variable(binary, context.variables, workdir.temporary_path("tool-bin")))
     if unit.spec.get("terragrunt"):
         return _initialize_with_terragrunt(workdir, how, cleanup)
     return _initialize_without_terragrunt(workdir, how)
@@ -214,7 +214,7 @@ def _run_init(workdir: Workdir, *, may_use_pg: bool, may_lack_state: bool) -> Wo
     """Run `init`. With `may_use_pg`, lock the cache, because the pg backend cannot create its schema in parallel."""
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=may_use_pg, readonly=readonly) as variables:
-        workdir, result = _init_with_cache_fallback(workdir.with_variables(**variables))
+        workdir, result = _init_with_cache_fallback(workdir.with_environ(**variables))
         if may_lack_state and _failed_to_create_unit_state(workdir, result):
             show_progress(workdir.context, "Planning with an empty state instead, which needs no write access.")
             # Repeat `init`, because it stopped before it installed the providers.
@@ -230,7 +230,7 @@ def _in_init_directory(workdir: Workdir) -> Workdir:
     if workdir.terragrunt is None:
         return workdir
     folder = workdir.terragrunt.tool_directory
-    return replace(workdir, folder=folder, data=folder / workdir.environment["TF_DATA_DIR"])
+    return replace(workdir, folder=folder, data=folder / workdir.environ["TF_DATA_DIR"])
 
 
 def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdir, ToolResult]:
@@ -239,7 +239,7 @@ def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdi
         # The lock file may accept a downloaded archive although it rejects the unpacked copy in the cache.
         private = workdir.temporary_path("plugins")
         private.mkdir(exist_ok=True)
-        workdir = workdir.with_variables(TF_PLUGIN_CACHE_DIR=str(private))
+        workdir = workdir.with_environ(TF_PLUGIN_CACHE_DIR=str(private))
         result = _init_in_either_workspace(workdir, *arguments)
     return workdir, result
 
@@ -252,7 +252,7 @@ def _init_in_either_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     """
     if not _declares_workspace(workdir):
         return workdir.init(*arguments)
-    default_result = workdir.with_variables(TF_WORKSPACE="").init(*arguments)
+    default_result = workdir.with_environ(TF_WORKSPACE="").init(*arguments)
     is_provider_error = any("provider" in line for line in default_result.last_lines if line.startswith("Error: "))
     if default_result.exit_code == 0 or is_provider_error:
         return default_result
@@ -290,7 +290,7 @@ def _declares_workspace(workdir: Workdir) -> bool:
 def _is_workspace_missing(workdir: Workdir) -> bool:
     if not _declares_workspace(workdir):
         return False
-    result = workdir.read("workspace", "list", "-no-color", variables={**NO_EXTRA_ARGUMENTS, "TF_WORKSPACE": ""})
+    result = workdir.read("workspace", "list", "-no-color", environ={**NO_EXTRA_ARGUMENTS, "TF_WORKSPACE": ""})
     if result.exit_code != 0:
         raise workdir.failed("workspace list", result)
     return workdir.workspace.encode() not in (line.strip(b"* ") for line in result.stdout.splitlines())
@@ -309,7 +309,7 @@ def _use_scratch_state(workdir: Workdir) -> None:
     (scratch / workdir.workspace).mkdir(parents=True, exist_ok=True)
     options = backend_options(workdir, {"path": str(scratch / "default.tfstate"), "workspace_dir": str(scratch)})
     with lock_plugin_cache(workdir.context):
-        result = workdir.read(*INIT_ARGUMENTS, *options, variables={**NO_EXTRA_ARGUMENTS, "TF_CLI_ARGS_init": ""})
+        result = workdir.read(*INIT_ARGUMENTS, *options, environ={**NO_EXTRA_ARGUMENTS, "TF_CLI_ARGS_init": ""})
         if result.exit_code != 0:
             raise workdir.failed("init", result)
 

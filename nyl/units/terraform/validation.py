@@ -103,7 +103,7 @@ def _init_error(workdir: Workdir) -> Failed | None:
     """Run `init`, and return its failure only if it is one of `_INIT_ERRORS`."""
     try:
         with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=False) as cache:
-            result = workdir.with_variables(**cache).run("init", "-backend=false", "-input=false", "-no-color")
+            result = workdir.with_environ(**cache).run("init", "-backend=false", "-input=false", "-no-color")
             if result.exit_code != 0:
                 raise workdir.failed("init", result)  # raised here so that the cache discards incomplete downloads
     except TerraformError as error:

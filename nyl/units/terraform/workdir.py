@@ -7,8 +7,6 @@
 
 After `run` or `read`, check the exit code, and raise `workdir.failed(...)` if it is unexpected. `read_all` and
 `read_json` do that themselves.
-
-Here, `variables` and `environment` are environment variables. Terraform's input variables are in `var_files`.
 """
 
 import json
@@ -63,7 +61,7 @@ class Workdir(Struct, frozen=True, dict=True):
     folder: Path
     data: Path
     """The tool's TF_DATA_DIR."""
-    variables: Mapping[str, str]
+    added_environ: Mapping[str, str]
     """The environment variables that nyl sets. `context.run` adds them to the unit's own."""
     var_files: tuple[Path, ...]
     """In increasing order of precedence, with `spec.variables` last."""
@@ -77,14 +75,18 @@ class Workdir(Struct, frozen=True, dict=True):
         return not self.workspace_exists
 
     @property
-    def environment(self) -> dict[str, str]:
+    def environ(self) -> dict[str, str]:
         """All environment variables of the tool, including those that Terragrunt sets."""
-        return {**self.context.variables, **self.variables, **(self.terragrunt.variables if self.terragrunt else {})}
+        return {
+            **self.context.variables,
+            **self.added_environ,
+            **(self.terragrunt.variables if self.terragrunt else {}),
+        }
 
     @property
     def workspace(self) -> str:
         """The name of the selected workspace."""
-        if name := self.environment.get("TF_WORKSPACE"):
+        if name := self.environ.get("TF_WORKSPACE"):
             return name
         selection = self.data / _SELECTED_WORKSPACE
         if self.terragrunt and selection.is_file():
@@ -148,9 +150,9 @@ class Workdir(Struct, frozen=True, dict=True):
             *INIT_ARGUMENTS, *arguments, *options, *backend_options(self, self.unit.spec.get("backend", {}))
         )
 
-    def with_variables(self, **variables: str) -> "Workdir":
+    def with_environ(self, **variables: str) -> "Workdir":
         """Return a copy with additional environment variables."""
-        return replace(self, variables={**self.variables, **variables})
+        return replace(self, added_environ={**self.added_environ, **variables})
 
     def run(self, *arguments: str, translate: Callable[[bytes], str | None] | None = None) -> ToolResult:
         """Run the tool and show its output. Raises TerraformError if it is interrupted or cannot start.
@@ -164,7 +166,7 @@ class Workdir(Struct, frozen=True, dict=True):
 
         with as_setup(self.context) if arguments[0] in _SETUP_COMMANDS else nullcontext():
             if self.terragrunt and arguments[0] in _THROUGH_TERRAGRUNT:
-                result = self.terragrunt.run(argv[1:], self.variables, start)
+                result = self.terragrunt.run(argv[1:], self.added_environ, start)
             else:
                 result = start(NativeCommand(argv, self._env_for_direct_call, self.folder))
         if arguments[0] == "apply":  # a provisioner may have left processes running
@@ -172,15 +174,15 @@ class Workdir(Struct, frozen=True, dict=True):
         return self._check_result(result)
 
     def read(
-        self, *arguments: str, variables: Mapping[str, str] = NO_EXTRA_ARGUMENTS, keep: Callable[[bytes], bytes] = bytes
+        self, *arguments: str, environ: Mapping[str, str] = NO_EXTRA_ARGUMENTS, keep: Callable[[bytes], bytes] = bytes
     ) -> ToolResult:
         """Run the tool and capture its stdout. Raises TerraformError if it is interrupted or cannot start.
 
-        `variables` are additional environment variables. The default sets `TF_CLI_ARGS` and similar variables to ''.
+        `environ` has additional environment variables. The default sets `TF_CLI_ARGS` and similar variables to ''.
         `keep` receives each chunk of stdout and returns the bytes to capture.
         """
         argv = self._argv(arguments)
-        merged = {**self._env_for_direct_call, **variables}
+        merged = {**self._env_for_direct_call, **environ}
         with filtering_capture(self.context, keep):
             return self._check_result(self.context.run(argv, variables=merged, cwd=self.folder, capture_stdout=True))
 
@@ -213,7 +215,7 @@ class Workdir(Struct, frozen=True, dict=True):
         """Build the command for `nyl exec`, and add the variable files if the subcommand accepts them."""
         words = self._with_var_files(arguments)
         if self.terragrunt and words and words[0] in _THROUGH_TERRAGRUNT:
-            return self.terragrunt.native(words, self.variables)
+            return self.terragrunt.native(words, self.added_environ)
         return NativeCommand([str(self.binary.path), *words], self._env_for_direct_call, self.folder)
 
     def failed(self, command: str, result: ToolResult) -> TerraformError:
@@ -242,7 +244,7 @@ class Workdir(Struct, frozen=True, dict=True):
     @property
     def _env_for_direct_call(self) -> Mapping[str, str]:
         """The variables to pass to `context.run` when calling the tool itself, including those that Terragrunt set."""
-        return self.environment if self.terragrunt else self.variables
+        return self.environ if self.terragrunt else self.added_environ
 
     def _argv(self, arguments: Sequence[str]) -> list[str]:
         # nyl only applies saved plans, for which the caller decides whether to pass variables.

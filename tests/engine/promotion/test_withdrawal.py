@@ -13,13 +13,15 @@ from tests.engine.rules.tables import table
 PATH = PromotionPath("path", "dev", "prod", EvidenceLevel.PUBLISHED, None, {}, Location("path.yaml"))
 
 
-def record(sequence: int, commit: str, *, pauses: bool = False) -> Any:
-    return SimpleNamespace(path="path", sequence=sequence, source_commit=commit, values={}, pauses=pauses)
+def record(sequence: int, commit: str, *, undoes_deployment: bool = False) -> Any:
+    return SimpleNamespace(
+        path="path", sequence=sequence, source_commit=commit, values={}, undoes_deployment=undoes_deployment
+    )
 
 
-def withdraws(*, applied=2, deployed="b", restores="b", runs=(), pauses=False) -> bool:
+def withdraws(*, applied=2, deployed="b", restores="b", runs=(), undoes_deployment=False) -> bool:
     """`prod` has received the commits `a`, `b` and `c`, and a rollback restores one of them."""
-    records = [record(3, "c"), record(2, "b", pauses=pauses), record(1, "a")]
+    records = [record(3, "c"), record(2, "b", undoes_deployment=undoes_deployment), record(1, "a")]
     target = SimpleNamespace(
         runs={operation: SimpleNamespace(record=SimpleNamespace(operation=operation)) for operation in runs},
         environment_record=SimpleNamespace(applied_promotion_sequence=applied, source_commit=deployed),
@@ -44,7 +46,7 @@ def withdraws(*, applied=2, deployed="b", restores="b", runs=(), pauses=False) -
         "another interrupted command": ({"runs": ["verify"]}, True),
         "never reconciled": ({"applied": None}, False),
         "the newest promotion was applied": ({"applied": 3, "deployed": "c", "restores": "c"}, False),
-        "a rollback is running": ({"pauses": True}, False),
+        "a rollback is running": ({"undoes_deployment": True}, False),
         "a hotfix is running": ({"deployed": "hotfix"}, False),
     },
 )

@@ -130,7 +130,7 @@ UNRELATED = replace(COPY, sources=OTHER_MODULE)
         "a backend that cannot be resolved": (replace(UNRELATED, claims=None), [], CLAIMED),
         "the same name in another environment": (replace(UNRELATED, name="db", environment="prod"), [], CLAIMED),
         "a namesake without sources": (declared("db", ELSEWHERE, "prod"), [], None),
-        "its claim was refused": (UNRELATED, [attempted("new", {}, refused=True)], CLAIMED),
+        "its claim was refused": (UNRELATED, [attempted("new", {}, had_conflict=True)], CLAIMED),
         "another module that failed": (UNRELATED, [attempted("new", {})], None),
         "the same module, failed before it found a state": (COPY, [attempted("new", {"s3://b": ABSENT})], CLAIMED),
         "the same module, with its own state": (COPY, [attempted("new", ELSEWHERE)], None),
@@ -321,7 +321,7 @@ def test_a_script_need_not_find_its_resources():
 
 def test_a_leaving_units_own_refusal_does_not_make_a_successor():
     leaving = applied("db")
-    renamed = replace(leaving, name="new", refused=True)
+    renamed = replace(leaving, name="new", had_conflict=True)
     assert successor_error(leaving, {}, [UNRELATED], [renamed]) is None
 
 
