@@ -93,9 +93,8 @@ def _finish_promoted_rollback_command(snapshot: StateSnapshot) -> CommandLine | 
     if deployed is None or snapshot.override is not None:
         return None
     for promotion in snapshot.promotions.values():
-        # `pauses` is true for a rollback, unless it only cancels undeployed promotions and so has nothing to finish.
-        restores_earlier_version = promotion.undoes_deployment
-        if not restores_earlier_version:
+        # A rollback that only cancels undeployed promotions has nothing to finish.
+        if not promotion.undoes_deployment:
             continue
         awaits_reconcile = promotion.sequence > (deployed.applied_promotion_sequence or 0)
         if awaits_reconcile:

@@ -38,7 +38,7 @@ class EmbeddedRemote:
         return str(self._repository.root or self._repository.git_dir)
 
     def push(self, updates: Sequence[RefUpdate], should_continue: Callable[[], bool] = always) -> PushResult:
-        """Apply the updates atomically, and reject those to checked-out branches. `should_continue`, for retries, is unused."""
+        """Apply the updates atomically, and reject those to checked-out branches. `should_continue` is unused."""
         tree_by_ref = self.checked_out(update.ref for update in updates if update.new != update.expected)
         if tree_by_ref:
             refused = {update.ref: RefStatus.REFUSED for update in updates}

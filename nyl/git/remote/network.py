@@ -47,7 +47,10 @@ class NetworkCommand(Struct, frozen=True):
     doing: str
     """The action as it appears in messages, such as `push to <url>`."""
     timeout: float = DEFAULT_TIMEOUT
-    """The seconds allowed without progress. Once nyl is cancelled or `should_continue` returns False, the total time allowed."""
+    """The seconds allowed without progress.
+
+    Once nyl is cancelled or `should_continue` returns False, it is the total time allowed.
+    """
     settings: Sequence[tuple[str, str]] = ()
     stdin: bytes = b""
     variables: Mapping[str, str] = {}

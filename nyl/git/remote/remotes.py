@@ -109,14 +109,17 @@ class Remote:
         return self._repository.is_shallow
 
     def push(self, updates: Sequence[RefUpdate], should_continue: Callable[[], bool] = always) -> PushResult:
-        """Push atomically if every ref has its expected value. Without a response, retry while `should_continue` returns True."""
+        """Push atomically if every ref has its expected value.
+
+        Without a response, retry while `should_continue` returns True.
+        """
         command = ["push", "--porcelain", "--progress", "--atomic", "--no-verify", "--no-signed", "--no-follow-tags"]
         # An explicit expected value makes each update a compare-and-swap. An empty one requires an absent ref.
         command += [f"--force-with-lease={update.ref}:{update.expected or ''}" for update in updates]
         receiver = _receive_pack_command(self._repository, self._url)
         command += [f"--receive-pack={receiver}"] if receiver else []
         command += ["--", self._address, *(f"{update.new or ''}:{update.ref}" for update in updates)]
-        # `should_continue` is passed twice. Once it returns False, the running attempt gets a time limit, and the retries end.
+        # Once `should_continue` returns False, the running attempt gets a time limit, and the retries end.
         push = replace(self._network_command(command, "push to"), should_continue=should_continue)
         last_try = run_network_command(
             self._repository, push, lambda result: has_push_status(result) or not should_continue()

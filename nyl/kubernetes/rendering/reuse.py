@@ -91,7 +91,7 @@ class _Record(Struct, frozen=True, rename="camel", omit_defaults=True):
     defined_kinds: dict[str, KindScope] = {}
     """`RenderedRelease.scopes`: whether each kind that the Release's CRDs define is namespaced."""
     used_kinds: dict[str, KindScope | None] = {}
-    """`RenderedRelease.custom_kind_scopes`: the scope that each custom kind was rendered with, or None if it was unknown."""
+    """The scope that each custom kind was rendered with, or None if it was unknown."""
     warnings: list[_Warning] = []
 
     @property

@@ -196,8 +196,8 @@ class PromotionRecord(Document, frozen=True):
 
     @property
     def undoes_deployment(self) -> bool:
-        """Whether the path's next promotion must name its version, as with --revision, and give a --reason.
+        """Whether this is a rollback that does more than cancel undeployed promotions.
 
-        This is separate from the pause of an environment's automatic deployments.
+        The path's next promotion must then name its version, as with --revision, and give a --reason.
         """
         return self.rollback and not self.withdraws
