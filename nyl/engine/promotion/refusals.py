@@ -19,7 +19,8 @@ from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.promotion.requirements import Requirements, describe_rejection, missing_evidence, retest_fix
 from nyl.engine.promotion.search import Search
-from nyl.engine.promotion.states import SettledVersion, unsettled_reason
+from nyl.engine.promotion.states import SettledVersion
+from nyl.engine.promotion.unsettled import unsettled_reason
 from nyl.engine.rules.overtaking import holds_to_add
 from nyl.engine.rules.rollback_advice import run_steps
 from nyl.engine.rules.stages import unrecorded_commit_fix

@@ -1,4 +1,4 @@
-"""Read an environment's versions from the history of nyl's state, or explain why the environment is not settled.
+"""Read an environment's versions from the history of nyl's state.
 
 nyl's state has two refs. The desired ref has the units' specs and the environment's record, and the observed ref has
 the receipts and attestations. A `Revision` is a commit of either. Its trailers name the command and run that wrote it.
@@ -23,15 +23,12 @@ from typing import NamedTuple
 
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
-from nyl.core.text import enumerated
-from nyl.engine.model.results import AttestationReport, Result
+from nyl.engine.model.results import AttestationReport
 from nyl.engine.prepare.states import States
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
-from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestation_status import document_reports, environment_attestation_names
 from nyl.engine.rules.drift import DRIFTED
 from nyl.engine.rules.lifecycle import is_tombstone
-from nyl.engine.rules.overtaking import runs_held_version
 from nyl.project.resources import Environment
 from nyl.state.model import renaming
 from nyl.state.model.attestations import (
@@ -185,24 +182,6 @@ def declared_attestations(snapshot: StateSnapshot) -> dict[str, tuple[str, ...]]
     record = snapshot.environment_record
     units = {unit: snapshot.desired[unit] for unit in (record.ownership if record else ()) if unit in snapshot.desired}
     return _declared(record, units)
-
-
-def unsettled_reason(states: SettledVersions) -> str:
-    """Return a sentence that lists the units that are not current."""
-    snapshot = states.snapshot
-    record = states.snapshot.environment_record
-    if record is None:
-        return f"Environment {snapshot.environment} has never been reconciled."
-    waiting = _waiting_units(states)
-    problems = {unit: _stored_problem(snapshot, unit) or waiting.get(unit) for unit in record.ownership}
-    units = enumerated(f"{unit} ({problem})" for unit, problem in problems.items() if problem)
-    if units:
-        return f"These units of {snapshot.environment} are not current: {units}."
-    if held := [unit for unit in record.ownership if snapshot.desired[unit].hold]:
-        return f"Environment {snapshot.environment} needs a complete reconcile, and holds {enumerated(held)}."
-    # No unit has a problem, but `settled` is missing. A reconcile records it only if the Environment itself declares
-    # attestations, or the commit declares a PromotionPath from it. The message calls that PromotionPath "the path".
-    return f"Environment {snapshot.environment} needs a complete reconcile of a commit that declares the path."
 
 
 @dataclass(frozen=True, eq=False)
@@ -429,34 +408,6 @@ def _declared(record: EnvironmentRecord | None, units: Mapping[str, DesiredUnit]
     declared = {unit: declared_names(document.spec) for unit, document in units.items()}
     declared[ENVIRONMENT_SCOPE] = environment_attestation_names(record)
     return {scope: names for scope, names in declared.items() if names}
-
-
-def _waiting_units(states: SettledVersions) -> dict[str, str]:
-    """Return the results of waiting units from the last reconcile's message, because their documents do not change."""
-    for revision in states.desired:
-        trailers = revision.trailers
-        if trailers.get(OPERATION) == "reconcile" and trailers.get(ENVIRONMENT) == states.snapshot.environment:
-            units = parse_transition(states.reader.access.message(revision.commit)).units
-            waiting = (Result.BLOCKED, Result.AWAITING_APPROVAL, Result.DRIFTED)
-            return {
-                unit: entry["result"]
-                for unit, entry in units.items()
-                if isinstance(entry, dict) and entry.get("result") in waiting
-            }
-    return {}
-
-
-def _stored_problem(snapshot: StateSnapshot, unit: str) -> str | None:
-    desired = snapshot.desired.get(unit)
-    observed = snapshot.observed.get(unit)
-    if observed and observed.condition:
-        return observed.condition.state.value
-    if desired and desired.hold and not runs_held_version(desired, observed):
-        return "held"
-    if not (desired and observed and observed.receipt):
-        return "not deployed"
-    is_current = observed.receipt.execution_key == desired.execution_key and not has_attempt(desired, observed)
-    return None if is_current else "outdated"
 
 
 def read_versions(states: States, environment: Environment) -> SettledVersions:

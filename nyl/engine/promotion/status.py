@@ -25,7 +25,8 @@ from nyl.engine.promotion.decision import is_applied
 from nyl.engine.promotion.refusals import rejection_notice
 from nyl.engine.promotion.search import PromoteRequest, Search
 from nyl.engine.promotion.stages import Stages
-from nyl.engine.promotion.states import SettledVersion, read_versions, unsettled_reason
+from nyl.engine.promotion.states import SettledVersion, read_versions
+from nyl.engine.promotion.unsettled import unsettled_reason
 from nyl.engine.promotion.values import lacking_values
 from nyl.engine.rules.deployment import deployment_problem
 from nyl.project.resources import Environment, PromotionPath
