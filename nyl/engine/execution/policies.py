@@ -22,8 +22,8 @@ from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.policies import PolicyVersion
 from nyl.engine.prepare.policy_validation import admission_error
+from nyl.engine.prepare.secret_providers import project_secrets
 from nyl.engine.prepare.slot_pool import SlotPool
-from nyl.engine.prepare.workspace import project_secrets
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.policies import denial, policy_warnings, with_waivers
 from nyl.project.resources import Environment

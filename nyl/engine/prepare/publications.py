@@ -17,8 +17,9 @@ from nyl.core.manual import OUTAGE_OF_PUBLICATIONS
 from nyl.core.structs import replace
 from nyl.engine.prepare.project_identity import project_identity
 from nyl.engine.prepare.remotes import own_remote
+from nyl.engine.prepare.secret_providers import project_secrets
 from nyl.engine.prepare.state_refs import StateBranches
-from nyl.engine.prepare.workspace import Workspace, project_secrets
+from nyl.engine.prepare.workspace import Workspace
 from nyl.git.objects import ObjectReader
 from nyl.git.project_remote import checked_remote_name
 from nyl.git.refs import full_ref

@@ -13,7 +13,8 @@ from threading import Lock
 from typing import TYPE_CHECKING
 
 from nyl.core.structs import replace
-from nyl.engine.prepare.workspace import Workspace, commit_identity, project_secrets, secrets_scope
+from nyl.engine.prepare.secret_providers import project_secrets, secrets_scope
+from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.git.config import Identity
 from nyl.git.project_remote import own_place, project_url
 from nyl.project.loading.discovery import Project

@@ -5,12 +5,12 @@ A command starts with `Workspace.open`, which finds nyl.toml. It can then read t
 * From the working tree, including uncommitted changes: `worktree`, `worktree_files` and `config`.
 * From a commit, such as the source commit of a run: `project_at`, `tree_at` and `config_at`.
 
-Two kinds of secrets appear here. `Workspace.secret_values` collects the GitHub secrets, so that output can be masked.
-`project_secrets` opens the provider that nyl.toml configures for the units' secrets.
+`Workspace.secret_values` collects the GitHub secrets, so that output can be masked. For the units' secrets, see
+`secret_providers.py`.
 """
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path, PurePosixPath
@@ -36,12 +36,12 @@ from nyl.git.repository import Repository
 from nyl.git.trees import TreeListing
 from nyl.git.worktree.clones import Clones
 from nyl.git.worktree.status import worktree_changes
-from nyl.project.config import FILE_NAME, ProjectConfig, SecretsProviderKind, load_config
+from nyl.project.config import FILE_NAME, ProjectConfig, load_config
 from nyl.project.files.paths import local_path
 from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
 from nyl.project.loading.discovery import Discovery, Project
 from nyl.project.resources import Environment
-from nyl.project.secrets import SecretsProvider, secrets_provider
+from nyl.project.secrets import SecretsProvider
 from nyl.project.units import RenderedUnit
 from nyl.units.registry import DriverRegistry
 
@@ -427,46 +427,6 @@ def commit_identity(workspace: Workspace, author: Identity | None) -> Identity:
             "or pass --author 'Your Name <you@example.com>'",
         )
     return identity
-
-
-def secrets_name(workspace: Workspace, environment: str) -> str:
-    """Return the name that selects an environment's secrets. The previews of a template share the template's."""
-    declared = workspace.worktree.environments.get(environment)
-    return declared.template if declared and declared.template else environment
-
-
-def secrets_scope(workspace: Workspace, environment: str | None) -> str | None:
-    """Return the `secrets_name`, or None if all environments share their secrets.
-
-    Outside an environment, as in `nyl render`, the user can select one with NYL_ENVIRONMENT.
-    """
-    config = workspace.config.secrets
-    # The placeholder is the environment's name in the provider's settings, as in a SOPS file's path. A `command`
-    # provider needs none, because it receives the name in NYL_ENVIRONMENT.
-    is_per_environment = config.has_placeholder or config.provider is SecretsProviderKind.COMMAND
-    if not is_per_environment:
-        return None
-    if environment is None:
-        return workspace.environ.get("NYL_ENVIRONMENT") or None
-    return secrets_name(workspace, environment)
-
-
-def project_secrets(workspace: Workspace, environment: str | None = None) -> SecretsProvider:
-    """Return an environment's provider, which reads secrets only on demand."""
-    config = workspace.config.secrets
-    environ = workspace.environ
-    scope = secrets_scope(workspace, environment)
-    if scope is not None:
-        config = config.of(scope)
-        environ = {**environ, "NYL_ENVIRONMENT": scope}
-
-    def run(argv: Sequence[str], seconds: float) -> bytes:
-        from nyl.units.commands.project_programs import ProjectPrograms
-
-        return ProjectPrograms(workspace.folder, environ, workspace.cancellation)(argv, seconds)
-
-    provider = secrets_provider(config, workspace.folder, environ, run, workspace.repository)
-    return workspace.secrets_providers.setdefault(scope, provider)
 
 
 def _no_project(cwd: Path, problem: str) -> NylError:

@@ -8,8 +8,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.commands.validate import validate
 from nyl.engine.model.requests import Selection, ValidateRequest
+from nyl.engine.prepare.secret_providers import project_secrets
 from nyl.engine.prepare.secrets_checks import SecretRequest, file_warnings
-from nyl.engine.prepare.workspace import project_secrets
 from nyl.project.secret_formats import secret_values
 from nyl.project.sops_files import FileForm, SopsFile, parse_sops_file
 from tests.engine.projects import workspace
