@@ -21,8 +21,9 @@ from msgspec import Struct
 from nyl.core.structs import replace
 from nyl.core.text import is_name
 from nyl.engine.discovery.environments import DEFAULT, common_labels, directory_for, placement_in
+from nyl.engine.discovery.existing_units import ExistingUnit
 from nyl.engine.discovery.templates import enabled_environments
-from nyl.engine.discovery.units import ExistingUnit, TargetEnvironments
+from nyl.engine.discovery.units import TargetEnvironments
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.editing.resources import Editable
 from nyl.project.loading.discovery import Project

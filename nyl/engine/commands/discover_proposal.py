@@ -24,17 +24,10 @@ from nyl.core.structs import replace
 from nyl.engine.commands.discover_drafts import UnitDraft, extension_drafts, new_unit_drafts
 from nyl.engine.commands.discover_modules import FoundModules, generation_failure, recording_failure
 from nyl.engine.commands.validate import file_diagnostics
+from nyl.engine.discovery.existing_units import ExistingUnit, existing_units
 from nyl.engine.discovery.links import TerraformStateOwner, link_units, state_owners
 from nyl.engine.discovery.terragrunt import terragrunt_kind
-from nyl.engine.discovery.units import (
-    ExistingUnit,
-    ProposedUnit,
-    Proposer,
-    existing_units,
-    render_workspace,
-    validation_reviews,
-    with_reviews,
-)
+from nyl.engine.discovery.units import ProposedUnit, Proposer, render_workspace, validation_reviews, with_reviews
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.editing.resources import Edit, EditedTree
 from nyl.project.loading.discovery import Project

@@ -16,8 +16,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from nyl.core.structs import replace
+from nyl.engine.discovery.existing_units import ExistingUnit
 from nyl.engine.discovery.terragrunt import TERRAGRUNT_STATE, TerragruntRoot
-from nyl.engine.discovery.units import ExistingUnit, ProposedUnit, with_reviews
+from nyl.engine.discovery.units import ProposedUnit, with_reviews
 from nyl.engine.model.unit_graph import cycle_of, dependency_order
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.discovery import PROGRAMS
