@@ -6,8 +6,10 @@ Both jobs do this: the first to fail before the review, and the second because i
 from collections.abc import Collection, Iterator
 
 from nyl.action.github_run import open_workspace
+from nyl.action.stages.release_branches import require_deploying_branch
 from nyl.action.stages.stage_checks import ALL_UNITS, not_reached_error
-from nyl.action.stages.stage_facts import check_earlier_stages, earlier_environments, require_deploying_branch
+from nyl.action.stages.stage_facts import earlier_environments
+from nyl.action.stages.step_checks import check_earlier_stages
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace

@@ -123,7 +123,8 @@ def _plans_deployment(inputs: ActionInputs, environ: Mapping[str, str]) -> bool:
 def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
     """Add `merge_environments` and `stages` to the report of `validate`. Prints a notice about skipped environments."""
     from nyl.action.plans.rotations import promotion_targets, rotated_environments
-    from nyl.action.stages.stage_facts import deployed_on_merge, project_stages
+    from nyl.action.stages.release_branches import deployed_on_merge
+    from nyl.action.stages.stage_facts import project_stages
     from nyl.action.stages.stage_rules import staged_environments
 
     environments = deployed_on_merge(step.report.environments, process, inputs.release_branches)

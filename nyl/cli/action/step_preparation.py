@@ -54,7 +54,7 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
 def _check_stages(inputs: ActionInputs, process: Surroundings) -> None:
     """Raise NYL-ACTION-INPUT if the step would deploy from the wrong branch or out of order."""
     if unit := inputs.require_stages_for:  # `*` means all units
-        from nyl.action.stages.stage_facts import check_earlier_stages
+        from nyl.action.stages.step_checks import check_earlier_stages
         from nyl.cli.action.pauses import reapplied_commit
 
         # If the unit only runs again from an already deployed rollback or hotfix, there is no new change to check.
@@ -65,7 +65,7 @@ def _check_stages(inputs: ActionInputs, process: Surroundings) -> None:
 
         check_branch(inputs, process)  # Fails if the job's branch no longer deploys the environment.
     if inputs.skip_environments or inputs.require_environment:
-        from nyl.action.stages.stage_facts import check_skipped_and_required
+        from nyl.action.stages.step_checks import check_skipped_and_required
 
         check_skipped_and_required(inputs, process)
 
