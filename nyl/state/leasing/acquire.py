@@ -28,8 +28,9 @@ from nyl.core.structs import replace
 from nyl.git.config import Identity
 from nyl.git.remote.remotes import Remote
 from nyl.git.updates import PushResult, RefUpdate
-from nyl.state.leasing import grants
-from nyl.state.leasing.grants import Grant, Handover, LeasePush, Leftovers, Position
+from nyl.state.leasing import grants, ref_cleanup
+from nyl.state.leasing.grants import Grant, Handover, LeasePush, Position
+from nyl.state.leasing.ref_cleanup import Leftovers
 from nyl.state.leasing.saved_runs import SavedRuns
 from nyl.state.model.coordination import Break, Lease, LeaseState, RunRecord, RunState
 from nyl.state.model.documents import Hold
@@ -267,7 +268,7 @@ class _Acquisition:
             return None
         # The fetch may show more refs with nothing to import than the push has deleted. Try to delete those too.
         already_pushed = set(replaced.tidying)
-        deletions = grants.leftovers(fetched, replaced.lease, assessment, runs_with_holds=holds).tidying
+        deletions = ref_cleanup.leftovers(fetched, replaced.lease, assessment, runs_with_holds=holds).tidying
         remaining_deletions = [update for update in deletions if update not in already_pushed]
         if remaining_deletions:
             self._access.push(remaining_deletions, "tidying")
@@ -282,7 +283,7 @@ class _Acquisition:
             lease = self._access.lease(fetched)
             assessment, _, holds = self._read_status(fetched, lease)
             if self._is_available(assessment):
-                return grants.leftovers(fetched, lease, assessment, runs_with_holds=holds)
+                return ref_cleanup.leftovers(fetched, lease, assessment, runs_with_holds=holds)
             if self._access.clock.monotonic() >= self._wait_deadline:
                 break
             self._report_wait(assessment)

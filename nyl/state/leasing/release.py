@@ -21,8 +21,9 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.git.updates import RefUpdate
-from nyl.state.leasing.grants import Consumed, Grant, Handover, write_lease_to_restore
+from nyl.state.leasing.grants import Grant, Handover, write_lease_to_restore
 from nyl.state.leasing.outage import check_refusals
+from nyl.state.leasing.ref_cleanup import Consumed
 from nyl.state.leasing.run_refs import OwnRefs
 from nyl.state.model.documents import Hold
 from nyl.state.storage.access import StateAccess
