@@ -9,6 +9,7 @@ from nyl.git.config import comparable_url, is_relative
 from nyl.git.repository import Repository
 
 ORIGIN = "origin"
+"""The remote that takes precedence over all others."""
 USUAL_BRANCHES = ("main", "master")
 
 

@@ -262,6 +262,7 @@ def required_token(environ: Mapping[str, str]) -> str:
 
 
 def _unclear(asked: Asked, why: str, fix: str | None = None) -> NoClearAnswer:
+    """Return the error for a request with an unknown outcome."""
     return NoClearAnswer(
         Code.GITHUB_UNAVAILABLE,
         f"The GitHub request to {asked.what} failed: {why}.",

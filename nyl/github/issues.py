@@ -139,6 +139,8 @@ def _is_opened_by(issue: OpenIssue, login: str) -> bool:
 
 
 class _Tracker:
+    """The issues of one key in one repository."""
+
     def __init__(self, github: GitHub, repository: str, report: IssueReport) -> None:
         self._github = github
         self._name = repository

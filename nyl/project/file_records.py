@@ -39,6 +39,7 @@ class UnitRecord(Struct, frozen=True, array_like=True):
     spec_line: int
     spec_digest: str
     templated: bool
+    """Whether the spec has template tags."""
 
 
 class GroupRecord(Struct, frozen=True, array_like=True):

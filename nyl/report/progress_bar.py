@@ -36,6 +36,8 @@ class Footer:
 
 
 class _NonExitingConsole(Console):
+    """A console that does not exit the process on a broken pipe."""
+
     def on_broken_pipe(self) -> None:
         """Let the caller handle the error."""
         raise BrokenPipeError

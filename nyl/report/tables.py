@@ -110,4 +110,5 @@ def _padded(cell: str, width: int, heading: str = "") -> str:
 
 
 def _column_widths(cells: Sequence[Sequence[str]]) -> list[int]:
+    """Return each column's width, including the gap after it."""
     return [max(map(display_width, column)) + len(_GAP) for column in zip(*cells, strict=True)]

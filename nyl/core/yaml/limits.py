@@ -7,6 +7,7 @@ NODE_LIMIT = 1_000_000
 """The maximum number of nodes per file, after expanding aliases."""
 
 DEPTH_LIMIT = 200
+"""The maximum nesting of a file."""
 
 
 def exceeded_limit(value: Any) -> str | None:

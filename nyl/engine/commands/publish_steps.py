@@ -225,6 +225,7 @@ def _run_each(lines: Sequence[str | CommandLine]) -> str:
 
 
 def _import_steps_warning(environment: str, run_import: LocalRunImport, git_commands: Sequence[str]) -> Diagnostic:
+    """List the steps in order: the Git commands, a manual revert if needed, the retries and the reconciles."""
     before_revert: list[str | CommandLine] = [f"`{line}`" for line in git_commands]
     # If the environment receives promotions, the revert is a promotion, and that needs the runs to be imported first.
     # Advise `nyl recover`, which only imports them. A reconcile would also deploy the broken version again.

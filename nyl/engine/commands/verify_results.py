@@ -240,6 +240,7 @@ def verify_summary(units: Sequence[UnitReport]) -> dict[str, object]:
 
 
 def _is_still_valid(verification: ReceiptVerification, snapshot: StateSnapshot) -> bool:
+    """Return whether the receipt is unchanged and, if attestations were reported, no dependency has run since."""
     unit = verification.unit
     if not is_receipt_unchanged(verification, snapshot.desired.get(unit), snapshot.observed.get(unit)):
         return False

@@ -28,6 +28,7 @@ class RunEnd(Struct, frozen=True):
 
     source_commit: str
     unstarted: bool
+    """Whether the unit did not start only because the run stopped."""
 
 
 def reconcile_row(

@@ -60,6 +60,7 @@ class Executions(Struct, frozen=True):
     stops_at_waits: bool = False
     """Whether to start no more units once one awaits approval (--fail-fast)."""
     claims: ClaimGuard | None = None
+    """Checks and reserves each unit's claims, and keeps its answer in a `Request`."""
     probe: Callable[[DesiredUnit, ObservedUnit | None], Claims | Failed] | None = None
     """In a preview, reads a new unit's claims from its Terraform state, so that existing resources can be refused."""
     is_preview: bool = False

@@ -61,6 +61,7 @@ class Plannable(Struct, frozen=True):
     policy_subject: "Project | DesiredUnit | None" = None
     """Declares the policies that check the plan: the project, or for a teardown the recorded unit. None skips them."""
     receipt: ReceiptFacts | None = None
+    """The unit's last receipt."""
     is_teardown: bool = False
 
 

@@ -47,6 +47,7 @@ class Source(Struct, frozen=True):
     is_proposal: bool = False
     """Whether the commit is only planned, and never deployed. That applies to a pull request and to its base branch."""
     promotion: PromotionRecord | None = None
+    """The record of the promotion that supplied the commit, if any."""
     proposal: Proposal | None = None
     """The planned pull request or push. For a base branch, this is None although `is_proposal` is true."""
     restoration: Restoration | None = None

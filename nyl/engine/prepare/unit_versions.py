@@ -165,6 +165,7 @@ class UnitVersions:
         return UnitVersion(spec)
 
     def _whole_tree(self, commit: str) -> UnitVersion:
+        """Return a version that has every file of the commit, and no spec."""
         entries = self._workspace.listing(commit).items()
         return UnitVersion(files={(MAIN, path): (entry.oid, entry.is_executable) for path, entry in entries})
 

@@ -69,6 +69,8 @@ def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corre
 
 
 class _ReferenceResolver(Struct, frozen=True):
+    """Reads the references of one corrected unit."""
+
     ledger: Ledger
     other_environments: ForeignProducers
     unit: CheckedUnit

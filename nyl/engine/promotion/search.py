@@ -312,6 +312,7 @@ def _settled_before(version: SettledVersion, other: SettledVersion) -> bool:
 
 
 def _is_recorded(record: PromotionRecord | None, path: PromotionPath, version: SettledVersion) -> bool:
+    """Return whether a record has this version, with the values that the path selects now."""
     if record is None or record.state.desired_commit != version.desired_commit:
         return False
     return serialized_values(available_values(path, version)) == serialized_values(record.values)

@@ -115,6 +115,7 @@ class ForeignProducers(Struct, dict=True):
 
     @cached_property
     def _source(self) -> Source:
+        """The consumer's source. Use `commit` to read files, and `tip` for history. They differ with --worktree."""
         return self.source or Source(str(self.states.workspace.head))
 
     @cached_property

@@ -109,6 +109,7 @@ def _describe_loss(prepared: PreparedEnvironment, desired: DesiredUnit, recorded
 
 
 def _renamed_to(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_units: Collection[str]) -> str | None:
+    """Return the new unit in the source that shares a current or former name with a recorded unit, if any."""
     known_names = {desired.unit.name, *former_names(desired)}
     for name, unit in prepared.units.items():
         is_new = name not in recorded_units

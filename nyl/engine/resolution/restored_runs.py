@@ -58,6 +58,7 @@ def restore_run(store: StateStore, saved: "SavedRun", identity: Identity) -> Non
 
 
 def _wrong_state_error(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:
+    """Return the error for a saved run whose results belong in another state, or None."""
     record = saved.run.record
     environment = snapshot.environment
     if record.environment != environment:

@@ -38,7 +38,9 @@ class Follows(Enum):
 
     PROTECTED_CHECKOUT = auto()  # The protected branches are those in `protectedRefs`, or else the default branch.
     ANY_CHECKOUT = auto()
+    """The environment sets `allowUnprotectedSource`."""
     REVISION = auto()
+    """The branch or tag in `spec.source.revision`."""
 
 
 class Rollback(StrEnum):

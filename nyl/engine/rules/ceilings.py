@@ -74,6 +74,7 @@ def describe_excess(planned: Planned, ceiling: Ceiling) -> str:
 
 
 def _describe_excess_by_action(changes: Sequence[ResourceChange], ceiling: Ceiling) -> str:
+    """Describe the changes that were not reviewed, in a plan whose values are not compared."""
     if ceiling.ignores_updates:
         changes = [change for change in changes if not _creates_or_updates(change)]
     if added := describe_extra_changes(changes, ceiling.resources or ()):

@@ -80,6 +80,7 @@ def is_replaceable(desired: DesiredUnit, observed: ObservedUnit | None) -> bool:
 def _documents_with_dead_runs(
     state: StateSnapshot, dead: Mapping[str, RunRef]
 ) -> tuple[dict[str, DesiredUnit], dict[str, ObservedUnit | None]]:
+    """Return the state's desired and observed documents, with the dead runs' newest ones on top."""
     desired = dict(state.desired)
     observed = dict[str, ObservedUnit | None](state.observed)
     # `breaks` only explains how a run ended, which does not matter here.

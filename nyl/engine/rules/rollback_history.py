@@ -158,6 +158,7 @@ def undoes_several_versions(history: History, run: PastRun) -> bool:
 
 
 def _version_id(run: PastRun) -> tuple[str, frozenset[int]]:
+    """Identify the version that a run deployed, by its commit and its promotions."""
     return run.commit, frozenset(record.sequence for record in run.promotions().values())
 
 

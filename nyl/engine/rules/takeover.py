@@ -51,6 +51,7 @@ class Takeover(Struct, dict=True):
 
     environment: str = ""
     at: Instant | None = None
+    """The time of the takeover."""
     runs: Mapping[str, RunRef] = {}  # the dead runs
     breaks: tuple[Break, ...] = ()
     """The records of operators who broke a run's lease."""

@@ -114,6 +114,7 @@ def _create(project: Repository, url: str, git_dir: Path, object_format: str, co
 
 
 def _gitpython(run: Callable[..., object]) -> "Git":
+    """Return GitPython's command API, in which `git.fetch("origin")` calls `run("fetch", "origin")`."""
     try:
         return gitpython_commands(run)
     except OSError as error:
@@ -141,12 +142,14 @@ def _directory_name(url: str) -> str:
 
 
 def _absolute_url(project: Repository, url: str) -> str:
+    """Resolve a relative path, such as `../state.git`, from the project's root. Other URLs are unchanged."""
     if "://" in url or not is_local(url):
         return url
     return os.path.normpath((project.root or project.git_dir) / url)
 
 
 def _existing_object_format(git_dir: Path) -> str | None:
+    """Return a repository's hash algorithm, `sha1` or `sha256`, or None if the repository does not exist."""
     if not (git_dir / "HEAD").exists():
         return None
     return "sha256" if "objectformat = sha256" in (git_dir / "config").read_text() else "sha1"

@@ -52,6 +52,7 @@ class NetworkCommand(Struct, frozen=True):
     Once nyl is cancelled or `should_continue` returns False, it is the total time allowed.
     """
     settings: Sequence[tuple[str, str]] = ()
+    """Additional Git configuration."""
     stdin: bytes = b""
     variables: Mapping[str, str] = {}
     should_continue: Callable[[], bool] = always

@@ -201,6 +201,7 @@ class Remote:
         return {ref.removeprefix(f"{namespace}/"): oid for ref, oid in self._read_refs(namespace).items()}
 
     def _fetch_refspecs(self, refspecs: Sequence[str], options: Sequence[str]) -> None:
+        """Run the fetch. A subclass overrides this method and `_read_refs` to use GitPython."""
         self._run_fetch("fetch", *FETCH_OPTIONS, "--prune", *options, "--", self._address, *refspecs)
 
     def _read_refs(self, namespace: str) -> dict[str, str]:

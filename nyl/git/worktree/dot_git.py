@@ -187,6 +187,7 @@ def _escaped(value: str) -> str:
 
 
 def _public_url(url: str) -> str:
+    """Remove credentials and the query, but keep an SSH user name."""
     if "://" not in url or re.match(r"ssh://[^:/]*@", url):
         return url
     return re.sub(r"://[^/]*@", "://", url).partition("?")[0]

@@ -114,6 +114,7 @@ def base_of(commit: bytes) -> str | None:
 
 
 def _subdirectory_path(root: Path, folder: Path | None) -> str:
+    """Return the path of `folder` relative to `root`, or "" if it is not a subdirectory of `root`."""
     if folder is None:
         return ""
     relative = os.path.relpath(os.path.realpath(folder), os.path.realpath(root))
@@ -195,6 +196,7 @@ def _reject_unfiltered(
 
 
 def _stored_headers(repository: Repository, base: str | None, name: str) -> Iterable[bytes]:
+    """Return the beginnings of the files that the base commit stores through a filter."""
     if base is None:
         return ()
     with ObjectReader(repository) as objects:

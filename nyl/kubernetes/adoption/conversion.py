@@ -204,6 +204,7 @@ def _render_drafts(session: RenderSession, trial: TrialRendering, outcomes: Sequ
 
 
 def _render_and_review(trial: TrialRendering, outcome: ConversionOutcome) -> None:
+    """Render a draft, record its objects and namespaces, and add a review note for each problem."""
     draft = outcome.draft
     target = outcome.target
     if draft is None or target is None:

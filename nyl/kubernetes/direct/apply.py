@@ -97,6 +97,7 @@ class Applier(Struct, frozen=True):
             )
 
     def _wait(self, unfinished: Callable[[], Collection[str]], seconds: float) -> None:
+        """Poll until `unfinished` returns no more names."""
         deadline = time.monotonic() + seconds
         for attempt in attempts(time.sleep, None, Backoff()):
             names = ", ".join(sorted(unfinished()))

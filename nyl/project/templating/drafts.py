@@ -47,8 +47,11 @@ class TextOrigin(IntEnum):
     """
 
     DATA = 0
+    """A variable's value. YAML syntax in it is probably accidental."""
     COMPUTED = 1
+    """Text that the template builds, such as a joined list. YAML syntax in it is probably intended."""
     YAML = 2
+    """Text that the template has already quoted, escaped or indented."""
 
 
 class Printed(Struct, frozen=True):
@@ -236,6 +239,7 @@ def _operands(node: nodes.Node) -> Iterator[nodes.Node]:
 
 
 def _called_name(node: nodes.Node) -> str:
+    """Return the name of the filter, method or function that a node calls, or ''."""
     if isinstance(node, nodes.Call):
         return str(getattr(node.node, "attr", None) or getattr(node.node, "name", ""))
     return node.name if isinstance(node, nodes.Filter) else ""

@@ -60,6 +60,7 @@ class _Group(Struct, frozen=True):
     changes: set[Hashable]
 
     def accepts(self, changes: set[Hashable]) -> bool:
+        """Return whether an environment with these changes can join."""
         return len(self.members) < _MAX_GROUP and not changes.isdisjoint(self.changes)
 
 

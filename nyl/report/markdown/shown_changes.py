@@ -214,6 +214,7 @@ def _shown_environment(environment: EnvironmentReport, shown_by_unit: Mapping[st
 
 
 def _shown_by_environment(displayed: Iterable[Displayed]) -> dict[str, dict[str, ShownUnit]]:
+    """Combine the destructive changes that several blocks show, by environment and unit."""
     merged: dict[str, dict[str, ShownUnit]] = {}
     for environment, unit, shown in displayed:
         if shown == ShownUnit():

@@ -178,6 +178,7 @@ class WorkflowChooser:
         return line.name == "reconcile" and options == {"source"} and "deploy" in self.context.operations
 
     def _selects_kept_commit(self, line: CommandLine) -> bool:
+        """Return whether the command's --source is the kept commit, in full or abbreviated."""
         if not self.kept_commit:
             return False
         return line.values("source") in ([self.kept_commit], [self.kept_commit[:12]])

@@ -33,6 +33,7 @@ from nyl.state.storage.push_errors import contended, push_refused
 from nyl.state.storage.writer import Committer
 
 _BREAK_TRIES = 5
+"""The number of attempts to break a lease that other writers keep changing."""
 
 
 def break_lease(

@@ -31,12 +31,14 @@ from nyl.state.storage.coordination import RefTips
 from nyl.state.storage.push_errors import contended
 
 _RELEASE_ATTEMPTS = 5
+"""Push attempts while this run's refs keep moving."""
 
 
 class Released(Struct, frozen=True):
     """The result of releasing a lease."""
 
     late_holds: Mapping[str, Hold] = {}
+    """The holds that arrived after the run's last fetch, by unit."""
     error: NylError | None = None
     """Set by `Session` if the release failed after the transition commit. The remaining refs block no other run."""
     ended: bool = True

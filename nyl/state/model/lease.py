@@ -214,5 +214,6 @@ def _lease_holder(lease: Lease) -> Holder:
 
 
 def _broken_holder(lease: Lease) -> Holder:
+    """Return the holder of a broken lease, with the run ID that the break names."""
     holder = _lease_holder(lease)
     return replace(holder, run=lease.broken.run) if lease.broken else holder

@@ -49,7 +49,9 @@ from nyl.state.storage.codec import Codec, Origin, check_environment, check_unit
 _T = TypeVar("_T")
 
 _ENVIRONMENT_KEY = ""
+"""The key of environment.yaml, which has neither a unit nor a name."""
 OBSERVATION_SEPARATOR = "\0"
+"""Separates an observation's type from its unit. It cannot occur in a name."""
 _DESIRED_BRANCH, _OBSERVED_BRANCH = FileRole.DESIRED.value, FileRole.OBSERVED.value
 ROLES_BY_BRANCH = {_DESIRED_BRANCH: DESIRED_ROLES, _OBSERVED_BRANCH: OBSERVED_ROLES - {FileRole.ARTIFACT}}
 """The roles of the files to read from the branches `desired` and `observed`. Artifacts are read only on demand."""
@@ -283,6 +285,7 @@ class DocumentReader:
         return document
 
     def _check_unit_and_environment(self, value: Mapping[str, Any], name: str, origin: Origin) -> None:
+        """Reject a document that names another environment than the reader's, or another unit than its file does."""
         unit = value.get("unit")
         if isinstance(unit, dict):
             check_environment(origin, unit.get("environment"), self._environment)

@@ -69,6 +69,7 @@ def _words_that_may_be_directories(spec: Mapping[str, Any]) -> frozenset[str]:
 
 
 def _unlisted_directories(words: Iterable[str], source: DeclaredSource, working_dir: str) -> set[str]:
+    """Return the directories among a command's words from which `spec.files` selects no file."""
     named = {named_directory(source.tree, word, working_dir) for word in words}
     return {path for path in named if path is not None and not _selects_from(source, path)}
 
@@ -107,6 +108,7 @@ def _working_directory(declared: str, source: DeclaredSource) -> str:
 
 
 def _symlink_warnings(source: DeclaredSource, declared: frozenset[str]) -> Iterator[Diagnostic]:
+    """Warn about declared symlinks whose targets are not declared. Raises NYL-SOURCE-INPUT."""
     tree = source.tree
     links = tree.entries.links
     for link in sorted(path for path in declared if path in links and links[path].is_symlink):

@@ -217,6 +217,7 @@ def _matches_platform(manifest: ImageManifest, spec: ImageSpec, registry: Regist
 
 
 def _warn_if_untagged(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts, registry: Registry) -> None:
+    """Warn if neither the digest tag nor any tag in the receipt still points to the receipt's image."""
     artifact = receipt.artifacts[ARTIFACT]
     digest = artifact["digest"]
     images = (registry.manifest(tag) for tag in (digest_tag(digest), *artifact.get("tags", ())))
@@ -233,6 +234,7 @@ def _warn_if_untagged(unit: ResolvedUnit, context: ExecutionContext, receipt: Re
 
 @contextmanager
 def _open_registry(spec: ImageSpec, context: ExecutionContext, *, read_only: bool = False) -> Iterator[_Access]:
+    """Yield a registry client, and a temporary auth file if the unit declares credentials."""
     repository = ImageRepository(spec.repository)
     with context.stopping() as stop, _private_directory(context.temporary / "logins") as directory:
         if spec.logins is None:
@@ -267,6 +269,7 @@ def _registry_failure(error: CredentialsUnfit | RegistryError) -> Failed:
 
 
 def _explain_push_failure(failure: Failed | Uncertain, registry: Registry) -> Failed | Uncertain:
+    """Add the registry's error to a builder failure if the registry rejects pushes."""
     if isinstance(failure, Uncertain) or failure.category is not FailureCategory.EXECUTION:
         return failure
     try:

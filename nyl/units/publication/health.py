@@ -300,6 +300,7 @@ def _judge_removals(catalog: LiveApplication, removed: Sequence[LiveApplication]
 
 
 def _judge_unwanted_deletion(live: LiveApplication) -> UnhealthyApplication:
+    """Judge an Application that is being deleted although the tree contains it."""
     summary = "is published, but is still being deleted"
     if not any(deletion_obstacles(live)):
         return _finding(live, State.WAITING, summary)

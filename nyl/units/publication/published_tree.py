@@ -152,6 +152,7 @@ def _outcome_without_index(
 
 
 def _cannot_remove(problem: str, order: TeardownOrder) -> Failed | Removed:
+    """Fail unless the operator allows an incomplete teardown."""
     if order.allow_incomplete:
         return Removed(f"{problem}; the files were not removed")
     fix = "restore the unit's tree, or pass --allow-incomplete to leave the files on the branch"

@@ -150,6 +150,7 @@ def _without_platform(package: str) -> str:
 
 
 def _private_cache(context: ExecutionContext, packages: set[str]) -> Path:
+    """Create a private cache with links to packages of the shared one."""
     private = Path(tempfile.mkdtemp(prefix="plugins-", dir=context.temporary))
     for package in packages:
         (private / package).parent.mkdir(parents=True, exist_ok=True)

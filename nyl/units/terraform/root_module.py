@@ -64,6 +64,7 @@ class RootModule:
         self._scope = Scope(self.module, self._value, self._variables.workspace, self._file_reads)
 
     def _value(self, name: str, default: Value) -> Value:
+        """Return the value of an input variable. The subclass for Terragrunt adds its `inputs`."""
         return self._variables.value(name, default)
 
     @cached_property
@@ -241,6 +242,7 @@ def _scope_tree(scope: Scope, *, only_instantiated: bool = False) -> Iterator[Sc
 
 
 def _may_have_instances(scope: Scope, block: HclBlock) -> bool:
+    """Return False if a block certainly has `count = 0` or an empty `for_each`."""
     return scope.attribute(block, "count") != 0 and scope.attribute(block, "for_each") not in ({}, [])
 
 

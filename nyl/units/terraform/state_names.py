@@ -166,6 +166,7 @@ def _backend_file_settings(paths: Sequence[str], source: ClaimSource) -> Mapping
 def _normalized_location(
     backend: str, settings: Mapping[str, Any], defaults: Mapping[str, str | None]
 ) -> dict[str, Any]:
+    """Return the value of each setting in `defaults`, normalized for the `pg` and `s3` backends."""
     values = {name: _nested_setting(settings, name) or default for name, default in defaults.items()}
     if backend == "pg" and isinstance(values["conn_str"], str):
         values["conn_str"] = _complete_connection(values["conn_str"], settings)
@@ -276,6 +277,7 @@ def settings_from_variables(backend: str, listed: Collection[str], value_of: Cal
 
 
 def _variables_by_setting(backend: str) -> dict[str, str]:
+    """Return the environment variables that complete a backend's location, by setting."""
     prefix = _VARIABLE_PREFIX.get(backend)
     if not prefix:
         return {}

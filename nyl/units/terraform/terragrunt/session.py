@@ -427,6 +427,7 @@ def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path
 
 
 def _before_any_effect(message: str) -> TerraformError:
+    """Return an error which reports that no resource was changed."""
     error = TerraformError(message)
     error.started = False
     return error
