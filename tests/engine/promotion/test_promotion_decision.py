@@ -13,7 +13,7 @@ from nyl.engine.promotion.decision import decide
 from nyl.engine.promotion.requirements import Requirements, missing_evidence
 from nyl.engine.promotion.search import PromoteRequest, Search
 from nyl.engine.promotion.values import select_values
-from nyl.project.resources import EvidenceLevel, PromotionPath, ValueSelector
+from nyl.project.resources import UNITS, EvidenceLevel, PromotionPath, ValueSelector
 from nyl.state.model.attestations import Attestation, AttestationResult
 from nyl.state.model.documents import Settled
 from nyl.state.model.promotions import IgnoredAttestation
@@ -29,7 +29,7 @@ def state(result: str, position: int = 0, until: Instant = NOW, ended_at: Instan
     results = {"smoke": Attestation(AttestationResult(result), START + HOUR, "")} if result in ("pass", "fail") else {}
     receipt = SimpleNamespace(outputs={"db": {"port": None}, "key": "x"}, artifacts={"image": ""}, execution_key="")
     desired = SimpleNamespace(
-        unit=SimpleNamespace(kind="Command"),
+        unit=SimpleNamespace(api_version=UNITS, kind="Command"),
         spec={"outputs": {"key": {"sensitive": True}}},
         resolved_spec={"values": {"tags": [7]}},
     )
