@@ -158,7 +158,7 @@ def stacks(world: World) -> World:
 @pytest.mark.long
 @pytest.mark.tools
 def test_a_permanent_mock_fails_the_check_once_nyl_deploys(stacks):
-    optional = terragrunt.dependency("../vpn", "enabled = false", 'mock_outputs = { value = "none" }')
+    optional = terragrunt.dependency("../vpn", "skip_outputs = true", 'mock_outputs = { value = "none" }')
     text = terragrunt.stack("${dependency.vpn.outputs.value}", blocks=optional)
     terragrunt.declare(stacks.unit("other"), "dev/app", text).initialise()
     check(stacks.write("module/more.tf", "locals {}\n"), exits=0)
