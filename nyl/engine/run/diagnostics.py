@@ -234,7 +234,7 @@ def _pause_warnings(finished: FinishedRun, pause_after_run: Pause | None) -> lis
 
 def _with_source_and_limits(finished: FinishedRun, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
     """Add this run's limits and source to the commands in the fixes, so that they do no more than this run."""
-    return _with_source_options(finished, with_run_options(diagnostics, finished.facts.environment, finished.limits))
+    return _with_source_options(finished, with_run_options(diagnostics, finished.facts.environment, finished.options))
 
 
 def _with_source_options(finished: FinishedRun, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
@@ -247,7 +247,7 @@ def source_options(finished: FinishedRun) -> RunOptions:
     source = finished.prepared.source
     declared = finished.prepared.declared_source
     is_preview = declared is not None and declared.is_preview
-    no_destroy = finished.limits.no_destroy or source.is_promoted_rollback
+    no_destroy = finished.options.no_destroy or source.is_promoted_rollback
     source_option = source.override
     return RunOptions(source_option, bool(source.worktree), is_preview=is_preview, no_destroy=no_destroy)
 

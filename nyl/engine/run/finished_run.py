@@ -63,7 +63,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
     local: bool = False
     failed_rollbacks: frozenset[str] = frozenset()
     """The scripts that failed while the run was returning them to an older version."""
-    limits: RunOptions = RunOptions()
+    options: RunOptions = RunOptions()
     """The options that limited the run, such as --plan. The commands that the report advises repeat them."""
     reapplies: bool = False
     fails_on_attestations: bool = False

@@ -14,7 +14,7 @@ from nyl.engine.resolution.rollback_check import _ROLLBACK_RULES, Follows, Rollb
 from nyl.engine.resolution.source_checks import _would_change_nothing
 from nyl.engine.resolution.source_comparison import DeployedAncestry
 from nyl.engine.rules.ledger_changes import imported_record
-from nyl.engine.run.reviews import _clone_contains
+from nyl.engine.run.known_states import _clone_contains
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
 from nyl.units.commands.driver import CommandDriver
 from tests.engine.builders import Estate, S, codes, desired, environment, snapshot, unit
