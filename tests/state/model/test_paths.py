@@ -1,11 +1,9 @@
-"""Names of files and refs of state."""
+"""Paths of the files of a state."""
 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nyl.project.resources import StateLocation
 from nyl.state.model.paths import FileRole, StateFile, StatePaths, file_stem, name_of_stem
-from nyl.state.model.refs import RunRefKind, StateRefs
 
 PATHS = StatePaths("envs/dev")
 
@@ -43,12 +41,3 @@ def test_paths_lead_back_to_what_they_are_about() -> None:
 def test_files_of_another_environment_are_not_owned() -> None:
     for path in ("state.yaml", "desired/units/a.yaml", "envs/dev2/desired/units/a.yaml", "envs/dev/README.md"):
         assert not PATHS.owns(path)
-
-
-def test_refs_lead_back_to_their_run() -> None:
-    refs = StateRefs("dev", StateLocation(desired_ref="refs/heads/d", observed_ref="refs/heads/o"))
-    assert refs.parse_run(refs.run("01a1")) == (RunRefKind.RUNS, "01a1")
-    assert refs.parse_run(refs.signals("01a1")) == (RunRefKind.SIGNALS, "01a1")
-    assert refs.parse_run(refs.lease) is None
-    assert refs.parse_run("refs/nyl/dev2/runs/01a1") is None
-    assert refs.parse_run("refs/nyl/dev/runs/01a1/x") is None
