@@ -18,7 +18,8 @@ from msgspec import Struct
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.kubernetes.publication.applications import BOOTSTRAP_COMMAND, TreeApplication, orphaning_command
-from nyl.units.publication.live import LiveApplication, Obstacle, Resource, deletion_obstacles, is_commit, one_line
+from nyl.units.publication.deletion_obstacles import deletion_obstacles
+from nyl.units.publication.live import LiveApplication, Obstacle, Resource, is_commit, one_line
 
 _MAX_LISTED = 3
 _CHECK_APPLICATION_SET = "check that the previews' ApplicationSet uses this repository, branch and destination"

@@ -1,16 +1,14 @@
-"""Model an Argo CD Application as the cluster reports it, and find what blocks its deletions. Pure.
+"""Model an Argo CD Application as the cluster reports it. Pure.
 
 `LiveApplication` is decoded from `kubectl get application --output=json`. The classes before it mirror the parts of
 that JSON that nyl reads. Two Argo CD activities write to an Application's status:
 
 * A comparison (or refresh) compares Git with the cluster, and sets `status.sync` and `status.reconciledAt`.
 * A sync (or operation) applies the manifests, and sets `status.operationState`.
-
-`deletion_obstacles` reports deletions that need a person, such as one that waits for a confirmation.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
@@ -22,10 +20,9 @@ from nyl.kubernetes.publication.applications import ApplicationSource
 
 REFRESH = "argocd.argoproj.io/refresh"
 """The annotation that makes Argo CD read the branch again. Argo CD removes it when it has done so."""
-_APPROVED = "argocd.argoproj.io/deletion-approved"
 OWN_CLUSTER = frozenset({"in-cluster", "https://kubernetes.default.svc"})
 """The name and the server of the cluster that runs Argo CD. A destination can use either."""
-_MAX_LISTED = 3
+MAX_LISTED = 3
 _LONGEST_MESSAGE = 600
 _COMMIT = re.compile("[0-9a-f]{40}|[0-9a-f]{64}")
 _UNREACHABLE = re.compile(
@@ -158,7 +155,7 @@ class _Operation(Fields, frozen=True):
             if task.phase in ("Failed", "Error") or task.was_rejected:
                 reason = "" if task.message in self.message else f" ({one_line(task.message)})"
                 failed.append(f"{task.kind} {task.name}{reason}")
-        return one_line(self.message) + (f"; check {enumerated(failed, _MAX_LISTED)}" if failed else "")
+        return one_line(self.message) + (f"; check {enumerated(failed, MAX_LISTED)}" if failed else "")
 
 
 class _Status(Fields, frozen=True):
@@ -268,27 +265,6 @@ class LiveApplication(Fields, frozen=True):
         return tuple(name for name in names if name != str(self))
 
 
-def deletion_obstacles(application: LiveApplication) -> Iterator[Obstacle]:
-    """Yield the obstacles to deleting an Application, or to pruning its objects."""
-    metadata = application.metadata
-    status = application.status
-    confirm = f"confirm the deletion with `{applications.confirming_command(metadata.namespace, metadata.name)}`"
-    protected = [resource for resource in status.resources if resource.requires_deletion_confirmation]
-    if metadata.deletion_timestamp is not None:
-        for condition in status.conditions:
-            if condition.type == "DeletionError":
-                problem = f"Argo CD cannot delete Application {application}: {one_line(condition.message)}"
-                yield Obstacle(problem, "fix the cause of this DeletionError")
-        if protected and not _is_confirmed(application, metadata.deletion_timestamp):
-            yield Obstacle(_confirmation_problem(application, protected), confirm)
-    elif _awaits_pruning_confirmation(application):
-        if pruned := [resource for resource in protected if resource.requires_pruning]:
-            yield Obstacle(_confirmation_problem(application, pruned), confirm)
-        else:  # Confirming would delete objects that the branch contains again.
-            problem = f"Application {application} awaits confirmation to delete objects that were since restored"
-            yield Obstacle(problem, f"stop that sync with `argocd app terminate-op {application}`")
-
-
 def is_commit(revision: str) -> bool:
     """Return whether a revision is a commit ID. After an error, Argo CD reports the branch's name instead."""
     return _COMMIT.fullmatch(revision) is not None
@@ -310,24 +286,3 @@ def _ignore_rules(spec: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return `ignoreDifferences` without empty fields, which Argo CD omits from a status."""
     rules = spec.get("ignoreDifferences") or ()
     return [{key: value for key, value in rule.items() if value} for rule in rules]
-
-
-def _confirmation_problem(application: LiveApplication, resources: list[Resource]) -> str:
-    return f"Application {application} awaits confirmation to delete {enumerated(resources, _MAX_LISTED)}"
-
-
-def _awaits_pruning_confirmation(application: LiveApplication) -> bool:
-    # Only the sync's message shows this wait. An object's `requiresDeletionConfirmation` does not, because the sync
-    # option `Delete=confirm` sets it too, and that option allows pruning without a confirmation.
-    last = application.status.operation_state
-    is_waiting = last.phase == "Running" and "pruning confirmation" in last.message
-    return is_waiting and not _is_confirmed(application, last.started_at)
-
-
-def _is_confirmed(application: LiveApplication, since: datetime | None) -> bool:
-    """Return whether a person has confirmed after `since`. Argo CD ignores an older or invalid confirmation."""
-    try:
-        approved = datetime.fromisoformat(application.metadata.annotations.get(_APPROVED, ""))
-    except ValueError:
-        return False
-    return approved.tzinfo is not None and since is not None and approved >= since

@@ -14,8 +14,9 @@ from collections.abc import Collection, Iterable, Sequence
 from nyl.kubernetes.publication.applications import TreeApplication
 from nyl.units.context import show_progress
 from nyl.units.publication.application_set import ApplicationSet
+from nyl.units.publication.deletion_obstacles import deletion_obstacles
 from nyl.units.publication.kubectl import ClusterClient, QueryFailed, QueryTooWide, polls
-from nyl.units.publication.live import LiveApplication, deletion_obstacles
+from nyl.units.publication.live import LiveApplication
 from nyl.units.publication.waiting import ClusterObservation, describe_applications
 
 
