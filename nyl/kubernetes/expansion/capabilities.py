@@ -9,7 +9,8 @@ import re
 from collections.abc import Collection, Sequence
 
 from nyl.kubernetes.expansion.chart_archives import ChartContent, packed_subchart
-from nyl.kubernetes.expansion.template_rewriting import ACTION_CODE, REWRITABLE_PATH, unpack_subchart
+from nyl.kubernetes.expansion.template_rewriting import ACTION_CODE, REWRITABLE_PATH
+from nyl.kubernetes.expansion.varying_calls import unpack_subchart
 
 _MARKER = "nyl-undeclared-api"
 _REPORTED = re.compile(rf"{_MARKER}\[([\w./-]+)\]")
