@@ -108,7 +108,7 @@ def test_the_first_applicable_row_decides(history, options, expected):
         states.append(state(word.rstrip("*!+"), position))
         if not word.isalpha():
             values = {"old": SimpleNamespace(value=1)} if "+" in word else {}
-            rollback = {"rollback": "!" in word, "pauses": "!" in word, "withdraws": False}
+            rollback = {"rollback": "!" in word, "undoes_deployment": "!" in word, "withdraws": False}
             records["path"] = SimpleNamespace(sequence=1, state=states[-1], values=values, **rollback)
     try:
         promotion = decide(Search(PATH, PromoteRequest("path", **options), states, records, NOW, records.keys()))
