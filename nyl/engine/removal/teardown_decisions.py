@@ -175,8 +175,8 @@ class TeardownDecider:
             declared=self._removals.owned.get(name) == (document.unit.api_version, document.unit.kind),
             # A script that never succeeded is torn down only on request, but a preview has no operator to request it.
             unproven=not self._removals.drivers.is_preview and is_unproven(document, observed),
-            protected_producers=protection.protected_producers.get(name, ()),
-            retained_consumers=protection.protectors_of.get(name, ()),
+            protected_producers=protection.protectors.producers_of.get(name, ()),
+            retained_consumers=protection.protectors.retained_consumers_of.get(name, ()),
         )
 
     def _review(self, unit: LeavingUnit) -> ReviewDecision:
