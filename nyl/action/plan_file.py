@@ -20,7 +20,7 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.model.causes import cause_traits
 from nyl.engine.model.results import Action
 from nyl.engine.model.stops import Cause
-from nyl.engine.prepare.plan_files import read_report_file
+from nyl.engine.prepare.environments.plan_files import read_report_file
 
 
 class PlannedPause(Struct, frozen=True):

@@ -113,7 +113,7 @@ def _pipelines(environ: Mapping[str, str], reconcile_inputs: Collection[str]) ->
     """Map each environment to its key in `github.pipelines`, such as a team, if `nyl-reconcile` can choose one."""
     if "pipelines" not in reconcile_inputs:
         return {}
-    from nyl.engine.rules.stages import environment_pipelines
+    from nyl.engine.rules.promotions.stages import environment_pipelines
 
     try:
         return environment_pipelines(open_workspace(replace(surroundings(), environ=environ)).worktree)

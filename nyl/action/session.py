@@ -28,7 +28,7 @@ def check_no_preview(environments: Sequence[str], process: Surroundings) -> None
     """
     if not environments:
         return
-    from nyl.engine.prepare.states import States
+    from nyl.engine.prepare.states.states import States
 
     try:
         workspace = open_workspace(process)

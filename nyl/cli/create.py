@@ -34,7 +34,7 @@ def environment_command(name: str, labels: tuple[Mapping[str, str], ...], output
     """
     wanted = merged_labels(labels)
     from nyl.cli.shared.edits import run_edit
-    from nyl.engine.commands.edit import create
+    from nyl.engine.commands.project.edit import create
     from nyl.project.editing.resources import Editable
 
     return run_edit(
@@ -54,7 +54,7 @@ def unit_command(name: str, kind: str, labels: tuple[Mapping[str, str], ...], ou
     """
     wanted = merged_labels(labels)
     from nyl.cli.shared.edits import run_edit
-    from nyl.engine.commands.edit import create
+    from nyl.engine.commands.project.edit import create
     from nyl.project.editing.resources import Editable
 
     return run_edit(

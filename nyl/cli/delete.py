@@ -32,7 +32,7 @@ def environment_command(name: str, output: str) -> "Exit":
     project would become invalid.
     """
     from nyl.cli.shared.edits import run_edit
-    from nyl.engine.commands.edit import delete
+    from nyl.engine.commands.project.edit import delete
     from nyl.project.editing.resources import Editable
 
     return run_edit(
@@ -49,7 +49,7 @@ def unit_command(name: str, output: str) -> "Exit":
     Fails if the project would become invalid.
     """
     from nyl.cli.shared.edits import run_edit
-    from nyl.engine.commands.edit import delete
+    from nyl.engine.commands.project.edit import delete
     from nyl.project.editing.resources import Editable
 
     return run_edit("delete", Editable.UNIT, output, lambda workspace: delete(workspace, Editable.UNIT, name))

@@ -17,7 +17,7 @@ from nyl.cli.shared.options import output_option, single_option
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
     from nyl.engine.model.results import Report
-    from nyl.engine.prepare.workspace import Workspace
+    from nyl.engine.prepare.repository.workspace import Workspace
 
 
 @click.command("discover", epilog=examples("nyl discover", "nyl discover --write"))
@@ -70,8 +70,8 @@ def command(
     from nyl.cli.kubernetes.discover import discovery_text, with_applications
     from nyl.cli.shared.output import Form, emit
     from nyl.core.text import NAME_RULE, is_name
-    from nyl.engine.commands.discover import discover
-    from nyl.engine.commands.discover_proposal import DiscoverRequest
+    from nyl.engine.commands.project.discover import discover
+    from nyl.engine.commands.project.discover_proposal import DiscoverRequest
     from nyl.engine.trees.discover import ApplicationsRequest
 
     if target is not None and not is_name(target):
@@ -95,7 +95,7 @@ def _open_project(directory: Path) -> "Workspace":
     If the repository has no nyl.toml yet, return a project with default settings.
     """
     from nyl.core.system import surroundings
-    from nyl.engine.prepare.workspace import Workspace, worktree_projects
+    from nyl.engine.prepare.repository.workspace import Workspace, worktree_projects
     from nyl.git.repository import Repository
 
     process = surroundings()

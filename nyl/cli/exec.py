@@ -61,7 +61,7 @@ def command(
     from nyl.cli.shared.view import View
     from nyl.core.streams import print_utf8, write_err
     from nyl.core.system import surroundings
-    from nyl.engine.commands.exec import OPERATION, ExecRequest, exec_unit_tool
+    from nyl.engine.commands.recovery.exec import OPERATION, ExecRequest, exec_unit_tool
     from nyl.engine.run.state_operations import StateOperation
 
     print_utf8()
@@ -96,7 +96,7 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
     from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.force_unlock import OPERATION, force_unlock
+    from nyl.engine.commands.recovery.force_unlock import OPERATION, force_unlock
 
     return run_leased(
         lambda workspace: force_unlock(workspace, environment, unit, lock_id),

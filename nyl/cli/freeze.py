@@ -71,7 +71,7 @@ def command(
         raise click.UsageError("A freeze requires --reason TEXT.")
     from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.freeze import freeze
+    from nyl.engine.commands.recovery.freeze import freeze
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("freeze", environment, author, wait_lease)
@@ -95,7 +95,7 @@ def unfreeze_command(
     """
     from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.freeze import unfreeze
+    from nyl.engine.commands.recovery.freeze import unfreeze
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("unfreeze", environment, author, wait_lease)

@@ -34,8 +34,8 @@ def command(environment: str, unit: str | None, limit: int | None, output: str) 
     `nyl state show --revision`.
     """
     from nyl.cli.shared.query_output import show_described
-    from nyl.engine.commands.history import past_transitions
-    from nyl.engine.prepare.facts import read_facts
+    from nyl.engine.commands.incidents.history import past_transitions
+    from nyl.engine.prepare.states.facts import read_facts
     from nyl.report.histories import history_text
 
     return show_described(

@@ -47,7 +47,7 @@ def command(
     """
     from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.hold import hold
+    from nyl.engine.commands.recovery.hold import hold
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("hold", environment, author, wait_lease)
@@ -94,7 +94,7 @@ def resume_command(
         )
     from nyl.action.github_run import with_reviewers
     from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.hold import resume
+    from nyl.engine.commands.recovery.hold import resume
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("resume", environment, author, wait_lease)

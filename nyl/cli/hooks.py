@@ -156,7 +156,7 @@ def _refs_for_empty_input() -> "tuple[PushedRef, ...]":
     hook manager or an earlier command may have consumed the list, and HEAD is checked instead.
     """
     from nyl.core.streams import write_err
-    from nyl.engine.commands.pre_push import Push, check_push_from
+    from nyl.engine.commands.hook.pre_push import Push, check_push_from
     from nyl.git.client_hooks.installation import receives_pushed_refs
     from nyl.git.refs import PushedRef
 

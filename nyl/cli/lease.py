@@ -42,7 +42,7 @@ def show_command(environment: str, output: str) -> "Exit":
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.lease import show_lease
+    from nyl.engine.commands.recovery.lease import show_lease
     from nyl.engine.model.results import ReportKind
     from nyl.report.histories import lease_text
 
@@ -73,7 +73,7 @@ def break_command(
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.lease import break_lease
+    from nyl.engine.commands.recovery.lease import break_lease
     from nyl.engine.model.results import ReportKind
 
     return run_operation(

@@ -12,8 +12,8 @@ from nyl.core.exits import Exit, worst
 from nyl.core.streams import write_err
 from nyl.core.structs import replace
 from nyl.core.system import Surroundings, surroundings
-from nyl.engine.commands.pre_push import CheckedProject, Push, check_push_from
-from nyl.engine.prepare.state_refs import ALLOW_STATE_PUSH_VARIABLE
+from nyl.engine.commands.hook.pre_push import CheckedProject, Push, check_push_from
+from nyl.engine.prepare.repository.state_refs import ALLOW_STATE_PUSH_VARIABLE
 from nyl.git.refs import PushedRef
 from nyl.report.pushes import for_terminal, leaving_line, plan_chunks, push_line
 
@@ -42,7 +42,7 @@ def check(remote: str, url: str, refs: Sequence[PushedRef]) -> Exit:
 def command() -> Exit:
     """Validate every project in the working tree."""
     from nyl.cli.shared.output import Form, emit
-    from nyl.engine.prepare.workspace import worktree_projects
+    from nyl.engine.prepare.repository.workspace import worktree_projects
     from nyl.git.repository import Repository
 
     process = surroundings()
@@ -53,8 +53,8 @@ def command() -> Exit:
 def _show_plan(around: Surroundings, root: Path, checked: CheckedProject, remote: str) -> Exit:
     """Print a pushed project's plans to stderr. Fail only for leaving units with `hooks.block_on_leaving`."""
     # Most pushes need no plan, and its modules take longer to load than the rest of the hook.
-    from nyl.engine.commands.push_plans import plan_push
-    from nyl.engine.prepare.workspace import Workspace
+    from nyl.engine.commands.hook.push_plans import plan_push
+    from nyl.engine.prepare.repository.workspace import Workspace
     from nyl.report.terminal import diagnostics_text
 
     def open_workspace() -> Workspace:
@@ -75,10 +75,10 @@ def _show_plan(around: Surroundings, root: Path, checked: CheckedProject, remote
 
 
 def _validate(process: Surroundings, folder: Path) -> "Report":
-    from nyl.engine.commands.validate import validate
+    from nyl.engine.commands.project.validate import validate
     from nyl.engine.model.requests import Selection, ValidateRequest
     from nyl.engine.model.results import Report, ReportKind
-    from nyl.engine.prepare.workspace import Workspace
+    from nyl.engine.prepare.repository.workspace import Workspace
 
     try:
         workspace = Workspace.open(folder, process.environ, process.clock, lambda event: None)

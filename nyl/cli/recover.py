@@ -89,7 +89,7 @@ def command(
     from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.recover import (
+    from nyl.engine.commands.recovery.recover import (
         RecoverRequest,
         UnitDecision,
         abandon_teardowns,

@@ -71,7 +71,7 @@ def init_command(
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.state_init import initialize_state, initialize_states, reinitialize_state
+    from nyl.engine.commands.state.init import initialize_state, initialize_states, reinitialize_state
     from nyl.engine.model.results import ReportKind
 
     if everything and not selected.is_empty:
@@ -136,7 +136,7 @@ def forget_command(
 ) -> "Exit":
     """Remove retained tombstones and pending teardowns from state, and keep their resources."""
     from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.forget_units import forget, forget_claims
+    from nyl.engine.commands.state.forget_units import forget, forget_claims
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("state-forget", environment, author, wait_lease)
@@ -182,8 +182,8 @@ def move_command(
     units' new labels for --unit. After a whole state has moved, runs from older revisions stop with an error.
     """
     from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.move_state import move_state, rename_environment
-    from nyl.engine.commands.move_units import move_units
+    from nyl.engine.commands.state.move_state import move_state, rename_environment
+    from nyl.engine.commands.state.move_units import move_units
     from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("state-move", environment, author, wait_lease)
@@ -230,7 +230,7 @@ def delete_command(
     from nyl.cli.signals import cancelling_signals
     from nyl.core.exits import Exit
     from nyl.core.process.cancellation import CancellationToken
-    from nyl.engine.commands.state_deletion import decommission, delete_state
+    from nyl.engine.commands.state.deletion import decommission, delete_state
     from nyl.engine.model.requests import TeardownRequest
     from nyl.engine.model.results import ReportKind
     from nyl.engine.run.state_operations import StateOperation
@@ -261,7 +261,7 @@ def delete_command(
 def show_command(environment: str, revision: str | None, output: str) -> "Exit":
     """Print an environment's stored state documents, keyed by path."""
     from nyl.cli.shared.query_output import print_documents
-    from nyl.engine.commands.state import stored_documents
+    from nyl.engine.commands.state.state import stored_documents
 
     return print_documents("state-show", output, lambda workspace: stored_documents(workspace, environment, revision))
 
@@ -278,7 +278,7 @@ def check_command(environment: str, output: str) -> "Exit":
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.state import check_state
+    from nyl.engine.commands.state.state import check_state
     from nyl.engine.model.results import ReportKind
 
     return run_operation(
@@ -303,7 +303,7 @@ def publish_command(environment: str, wait_lease: timedelta | None, author: "Ide
     from nyl.cli.shared.invocation import run_leased
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.local_state import publish_state
+    from nyl.engine.commands.state.local_state import publish_state
 
     return run_leased(
         lambda workspace: publish_state(workspace, environment, author, wait_lease),
@@ -334,7 +334,7 @@ def reset_command(environments: tuple[str, ...], reason: str, author: "Identity 
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.local_state import reset_state
+    from nyl.engine.commands.state.local_state import reset_state
     from nyl.engine.model.results import ReportKind
 
     names = tuple(dict.fromkeys(environments))

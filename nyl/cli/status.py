@@ -44,7 +44,7 @@ def command(selected: "Selection", revision: str | None, output: str, targets: "
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.status import status
+    from nyl.engine.commands.status.status import status
     from nyl.engine.model.requests import StatusRequest
     from nyl.engine.model.results import ReportKind
     from nyl.report.report_files import TargetForm

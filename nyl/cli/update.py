@@ -11,7 +11,7 @@ from nyl.cli.shared.options import output_option, single_option
 if TYPE_CHECKING:
     from nyl.core.exits import Exit
     from nyl.engine.model.results import Report
-    from nyl.engine.prepare.workspace import Workspace
+    from nyl.engine.prepare.repository.workspace import Workspace
 
 _SCHEMAS = "update-schemas"
 
@@ -130,7 +130,7 @@ def source_locks_command(names: tuple[str, ...], target: str | None, check_only:
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.edit import OPERATION, update_source_locks
+    from nyl.engine.commands.project.edit import OPERATION, update_source_locks
     from nyl.engine.model.results import ReportKind
 
     return run_operation(

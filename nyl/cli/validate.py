@@ -29,7 +29,7 @@ def command(selected: "Selection", at: str | None, output: str, targets: "Sequen
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
-    from nyl.engine.commands.validate import validate
+    from nyl.engine.commands.project.validate import validate
     from nyl.engine.model.requests import ValidateRequest
     from nyl.engine.model.results import ReportKind
 

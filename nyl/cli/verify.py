@@ -42,7 +42,7 @@ def command(
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.signals import cancelling_signals
     from nyl.core.process.cancellation import CancellationToken
-    from nyl.engine.commands.verify import verify
+    from nyl.engine.commands.verify.verify import verify
     from nyl.engine.model.requests import VerifyRequest
     from nyl.engine.model.results import ReportKind
 

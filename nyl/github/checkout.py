@@ -16,8 +16,8 @@ import shlex
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.git.commit_details import CommitFacts
 from nyl.git.history import is_ancestor, search_history
 from nyl.git.merges import fetch_merge_base, merge_commits

@@ -15,9 +15,9 @@ from nyl.core.text import enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, UnitReport
 from nyl.engine.model.stops import Cause
 from nyl.engine.model.traits import loses_only_volumes
-from nyl.engine.rules.lost_resources import lost_resources, unlisted_losses
-from nyl.engine.rules.next_steps import approval_argument
-from nyl.engine.rules.volumes import VolumeGuard
+from nyl.engine.rules.advice.next_steps import approval_argument
+from nyl.engine.rules.plans.lost_resources import lost_resources, unlisted_losses
+from nyl.engine.rules.plans.volumes import VolumeGuard
 from nyl.project.units import TERRAFORM_KINDS
 from nyl.report.reasons import stays_current
 from nyl.report.terminal import one_line, wrapped

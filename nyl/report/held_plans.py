@@ -5,7 +5,7 @@ from collections.abc import Set
 from nyl.core.structs import replace
 from nyl.engine.model.events import Event, Listener, UnitEnded, UnitOutput
 from nyl.engine.model.results import EnvironmentReport, Report, Result, UnitReport
-from nyl.engine.rules.passes import Address
+from nyl.engine.rules.plans.passes import Address
 
 
 class HeldPlans:

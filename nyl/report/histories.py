@@ -5,9 +5,9 @@ from typing import Any
 
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.commands.history import PastTransition
+from nyl.engine.commands.incidents.history import PastTransition
 from nyl.engine.model.results import Facts, Report, Result
-from nyl.engine.rules.approvers import ApproverIdentity
+from nyl.engine.rules.plans.approvers import ApproverIdentity
 from nyl.report.facts import SHORT_ID_LENGTH, commit_title, counts_text, person, result_word, time_text
 from nyl.report.tables import table
 from nyl.report.terminal import one_line

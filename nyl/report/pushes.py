@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING
 
 from nyl.core.diagnostics import Severity, merged_environments
 from nyl.core.structs import replace
-from nyl.engine.commands.pre_push import CheckedProject, PushReport
+from nyl.engine.commands.hook.pre_push import CheckedProject, PushReport
 from nyl.report.terminal import one_line
 
 if TYPE_CHECKING:
-    from nyl.engine.commands.push_plans import PushPlan
+    from nyl.engine.commands.hook.push_plans import PushPlan
 
 _NAMED = 3
 _SHORT = 12

@@ -20,8 +20,8 @@ from nyl.core.sentences import command
 from nyl.core.structs import replace
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import Action, EnvironmentReport, Facts, Report, ReportKind, UnitReport
-from nyl.engine.rules.confirmations import Question, may_be_torn_down
-from nyl.engine.rules.volumes import keep_commands
+from nyl.engine.rules.plans.confirmations import Question, may_be_torn_down
+from nyl.engine.rules.plans.volumes import keep_commands
 from nyl.report.facts import commit_text, person, time_text
 from nyl.report.terminal import clipped, colored, one_line, wrapped
 from nyl.report.terminal_layout import terminal_chunks

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from nyl.engine.commands.get import ListedAttestation, ListedState
+from nyl.engine.commands.status.get import ListedAttestation, ListedState
 from nyl.engine.model.results import AttestationStatus, Facts, UnitRunFacts
 from nyl.report.facts import SHORT_ID_LENGTH, commit_text, run_text, time_text
 from nyl.report.tables import table

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from nyl.core.canonical import digest_bytes
-from nyl.engine.rules.execution_key import execution_key
+from nyl.engine.rules.keys.execution_key import execution_key
 from nyl.state.storage import codec
 from nyl.units.terraform.driver import OpenTofuDriver
 from scripts.benchmarks.workloads import NylWorld

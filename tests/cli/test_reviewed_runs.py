@@ -8,9 +8,9 @@ from nyl.cli.shared.view import View
 from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.model.results import Result
 from nyl.engine.model.stops import Cause
-from nyl.engine.rules.permissions import SeenPlan
+from nyl.engine.rules.plans.permissions import SeenPlan
+from tests.engine.rules.plans.test_confirmations import DELETION, report, row, stopped
 from tests.engine.rules.tables import table
-from tests.engine.rules.test_confirmations import DELETION, report, row, stopped
 
 SEEN = {"db": [SeenPlan(resources=(DELETION,))]}
 WAITING = report(stopped(Cause.UNSEEN))

@@ -10,7 +10,7 @@ import yaml
 
 from nyl.action.setup.project_usage import project_usage
 from nyl.core.clock import SystemClock
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.project.scaffold import workflow_updates
 from nyl.project.scaffold.generated_files import is_unedited, with_header, without_header
 from nyl.project.scaffold.workflow_updates import plan_update

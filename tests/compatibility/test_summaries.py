@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from nyl.engine.rules.versions import summarize_rollbacks
+from nyl.engine.rules.promotions.versions import summarize_rollbacks
 from nyl.state.storage import codec
 from tests.compatibility.snapshot import restore, since
 from tests.support.worlds.world import World

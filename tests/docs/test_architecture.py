@@ -4,8 +4,6 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from nyl.engine import rules
-
 ROOT = Path(__file__).parents[2]
 
 
@@ -15,11 +13,11 @@ def test_every_named_module_exists():
     assert [path for path in paths if not ((ROOT / "nyl" / path).is_file() or (ROOT / path).is_file())] == []
 
 
-def test_the_rules_package_lists_every_module():
-    modules = [path.stem for path in (ROOT / "nyl/engine/rules").glob("[!_]*.py")]
-    indented_lines = re.findall(r"(?m)^    .*", rules.__doc__)
-    listed = re.findall(r"\w+", " ".join(indented_lines))
-    assert sorted(listed) == sorted(modules)
+def test_every_module_that_an_engine_package_names_exists():
+    engine = ROOT / "nyl/engine"
+    for package in engine.rglob("__init__.py"):
+        for path in re.findall(r"`([\w/]+\.py)`", package.read_text("utf-8")):
+            assert (package.parent / path).is_file() or (engine / path).is_file(), package
 
 
 def test_public_classes_have_distinct_names():

@@ -8,8 +8,8 @@ from typing import Any
 
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
-from nyl.engine.prepare.states import ReadState
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.states import ReadState
 from nyl.project.loading.environments import build_preview
 from nyl.project.resources import Environment, StateLocation
 from nyl.state.model.documents import Data, DesiredUnit, InputRecord, ObservedUnit, SourceRecord, UnitIdentity

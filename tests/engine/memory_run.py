@@ -6,15 +6,15 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
-from nyl.engine.commands.reconcile_run import ReconcileRun, _Work
-from nyl.engine.execution.agenda import RunOutcome
-from nyl.engine.execution.records import RunFacts
-from nyl.engine.execution.scheduler import Scheduler
+from nyl.engine.commands.deploy.reconcile_run import ReconcileRun, _Work
+from nyl.engine.execution.scheduling.agenda import RunOutcome
+from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.execution.scheduling.scheduler import Scheduler
 from nyl.engine.model.requests import ReconcileRequest, Selection
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.removal.teardown_agenda import TeardownAgenda
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.removal.teardowns.agenda import TeardownAgenda
 from nyl.engine.resolution.resolver import Resolver
-from nyl.engine.rules.limits import RunLimits
+from nyl.engine.rules.plans.limits import RunLimits
 from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.run import Run
 from nyl.project.config import ProjectConfig

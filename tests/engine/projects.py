@@ -9,18 +9,18 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.reconcile import reconcile
-from nyl.engine.commands.state_init import initialize_state
+from nyl.engine.commands.deploy.reconcile import reconcile
+from nyl.engine.commands.state.init import initialize_state
 from nyl.engine.model.events import Event
 from nyl.engine.model.requests import PlanRequest, Proposal, ReconcileRequest, Selection, SourceChoice
 from nyl.engine.model.results import Report
 from nyl.engine.planning.planner import plan
-from nyl.engine.prepare.content import CommitContent
-from nyl.engine.prepare.inputs import InputReader, UnitCommits, UnitInputs
-from nyl.engine.prepare.source_fields import UnitSources
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.content import CommitContent
+from nyl.engine.prepare.repository.sources import Source
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.units.inputs import InputReader, UnitCommits, UnitInputs
+from nyl.engine.prepare.units.source_fields import UnitSources
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.project.repositories import GitRepository, RepositoryLocation
 from nyl.project.resources import Environment
 from nyl.units.commands.driver import CommandDriver

@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 
 from nyl.core.clock import SystemClock
 from nyl.core.structs import replace
-from nyl.engine.commands.reconcile import reconcile
+from nyl.engine.commands.deploy.reconcile import reconcile
 from nyl.engine.model.requests import ReconcileRequest, Selection
-from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit, Repair
 from nyl.units.outcomes import Outcome, Succeeded

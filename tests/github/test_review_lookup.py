@@ -3,7 +3,7 @@ import pytest
 from nyl.core.clock import SystemClock
 from nyl.core.codes import Code
 from nyl.engine.model.events import Event
-from nyl.engine.rules.approvers import Approver, ApproverIdentity, ApproverQuery
+from nyl.engine.rules.plans.approvers import Approver, ApproverIdentity, ApproverQuery
 from nyl.github.client import GitHub
 from nyl.github.reviews import ReviewLookup, review_lookup
 from tests.github.events import context, variables

@@ -1,7 +1,7 @@
 """The results of a run in `nyl history`."""
 
 from nyl.core.clock import Instant
-from nyl.engine.commands.history import PastTransition
+from nyl.engine.commands.incidents.history import PastTransition
 from nyl.engine.model.results import Facts
 from nyl.report.histories import history_text
 from tests.engine.rules.tables import table

@@ -8,9 +8,9 @@ from nyl.core.codes import Code
 from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command, commands_of
 from nyl.core.structs import replace
-from nyl.engine.commands.push_plans import PushPlan
+from nyl.engine.commands.hook.push_plans import PushPlan
 from nyl.engine.model.results import LEFT_OWNERSHIP_SET, Leaving, LeavingEffect, LeavingReason
-from nyl.engine.removal.leaving_reports import leaving_warning
+from nyl.engine.removal.reports.leaving_reports import leaving_warning
 from nyl.report.findings import worded_diagnostics
 from nyl.report.pushes import for_terminal, plan_chunks
 from nyl.report.quiet import without_redundant_warnings

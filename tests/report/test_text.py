@@ -2,7 +2,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
-from nyl.engine.commands.push_plans import PushPlan
+from nyl.engine.commands.hook.push_plans import PushPlan
 from nyl.engine.model.results import (
     Action,
     Explanation,

@@ -8,10 +8,10 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.rules.freezes import ignoring_freeze
-from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
-from nyl.engine.rules.pause_messages import APPROVE_JOB, RERUN_JOBS
-from nyl.engine.rules.pauses import SourcePosition
+from nyl.engine.rules.advice.next_steps import REVIEW_SCRIPTS
+from nyl.engine.rules.rollbacks.freezes import ignoring_freeze
+from nyl.engine.rules.rollbacks.pause_messages import APPROVE_JOB, RERUN_JOBS
+from nyl.engine.rules.rollbacks.pauses import SourcePosition
 from nyl.engine.run.pauses import PauseChange
 from nyl.project.resources import EnvironmentSource
 from nyl.report.markdown.run_details import MarkdownContext

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from nyl.engine.model import results
-from nyl.engine.prepare import validation as project_checks
+from nyl.engine.prepare.environments import validation as project_checks
 from tests.support.environment import SYSTEM_PATH
 from tests.support.faults.hostile import HostileGit, contents
 from tests.support.process.git_processes import GitRecorder

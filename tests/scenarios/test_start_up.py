@@ -37,8 +37,8 @@ def test_a_plan_loads_no_code_that_takes_leases_or_executes_units(reconciled: Wo
     own = {name for name in modules(reconciled, "plan", "-e", "dev") if name.startswith("nyl.")}
     assert not own & {
         "nyl.state.leasing",
-        "nyl.engine.execution.scheduler",
-        "nyl.engine.execution.unit_agendas",
+        "nyl.engine.execution.scheduling.scheduler",
+        "nyl.engine.execution.scheduling.unit_agendas",
         "nyl.units.execution",
     }
 

@@ -15,7 +15,7 @@ from nyl.action.operations.rerun_rules import Rerun
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings
-from nyl.engine.prepare.environment_lookup import state_of
+from nyl.engine.prepare.states.environment_lookup import state_of
 from nyl.git.shallow import FULL_DEPTH
 from nyl.github.context import WORKFLOW_DISPATCH, ActionsContext
 from nyl.state.model.commit_message import OPERATION, parse_transition

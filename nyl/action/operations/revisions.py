@@ -15,11 +15,11 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.core.system import Surroundings
 from nyl.core.text import suggest
-from nyl.engine.prepare.environment_lookup import environment_named, state_of
-from nyl.engine.prepare.protected_refs import check_allowed_source
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.stages import environment_pipelines
+from nyl.engine.prepare.repository.protected_refs import check_allowed_source
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.environment_lookup import environment_named, state_of
+from nyl.engine.rules.promotions.stages import environment_pipelines
 from nyl.git.history import precedes
 from nyl.state.model.commit_message import OPERATION, SOURCE_COMMIT
 from nyl.state.model.renaming import environment_names

@@ -24,9 +24,9 @@ from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.planning.affected_units import changes_setup
 from nyl.engine.planning.planner import Planner
 from nyl.engine.planning.promoted_changes import UnitChanges
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.policies import PolicySet
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.environments.policies import PolicySet
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.github.deployments import JobStatus
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment

@@ -17,7 +17,7 @@ from enum import Enum, auto
 from msgspec import Struct
 
 from nyl.engine.model.unit_graph import reachable
-from nyl.engine.rules.stages import environment_pipelines, listed_stage, unlisted_stage
+from nyl.engine.rules.promotions.stages import environment_pipelines, listed_stage, unlisted_stage
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
 from nyl.state.model.lease import LeaseAssessment, LeaseAvailability

@@ -6,11 +6,11 @@ from contextlib import suppress
 from nyl.action.github_run import checked_out_proposal, open_workspace
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings
-from nyl.engine.prepare.invocation import first_deployed_environment
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.secrets_files import SecretsFile, recorded_keys
-from nyl.engine.prepare.states import States
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.invocation import first_deployed_environment
+from nyl.engine.prepare.environments.secrets_files import SecretsFile, recorded_keys
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.states import States
 from nyl.github.context import ActionsContext
 from nyl.project.resources import Environment
 

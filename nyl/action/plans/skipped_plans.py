@@ -16,9 +16,9 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence
 from nyl.core.system import Surroundings
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.prepare.remotes import SourceRemote, own_remote
-from nyl.engine.prepare.states import ReadState, States
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.remotes import SourceRemote, own_remote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.states import ReadState, States
 from nyl.git.deepening import recent_commits
 from nyl.github.context import ActionsContext
 

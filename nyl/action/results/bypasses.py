@@ -14,7 +14,7 @@ from nyl.action.stages.stage_facts import environment_producers, other_later_pip
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings
 from nyl.core.text import enumerated
-from nyl.engine.rules.stages import environment_pipelines
+from nyl.engine.rules.promotions.stages import environment_pipelines
 from nyl.github.context import ActionsContext
 from nyl.report.markdown.escape import code
 from nyl.report.markdown.workflow_approvals import from_branch

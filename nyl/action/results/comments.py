@@ -26,7 +26,7 @@ from nyl.core.streams import write_out
 from nyl.core.structs import replace
 from nyl.core.system import Surroundings
 from nyl.core.text import enumerated
-from nyl.engine.rules.comment_approvals import Objection
+from nyl.engine.rules.plans.comment_approvals import Objection
 from nyl.github.actions import workflow_command
 from nyl.github.comments import text_limit
 from nyl.report.documents import Document

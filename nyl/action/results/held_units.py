@@ -20,7 +20,7 @@ from nyl.core.exits import Exit
 from nyl.core.system import Surroundings
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Action, Result
-from nyl.engine.rules.overtaking import Overtaken, holds_to_add
+from nyl.engine.rules.promotions.overtaking import Overtaken, holds_to_add
 from nyl.report.documents import Document
 from nyl.report.markdown.budget import joined
 from nyl.report.markdown.escape import code, prose

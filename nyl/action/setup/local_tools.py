@@ -6,7 +6,7 @@ import time
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.process.supervision import ToolCall
 from nyl.core.process.tools import run_tool
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.project.scaffold.setup_steps import terraform_tools
 from nyl.units.terraform.discovery import PROGRAMS
 from nyl.units.terraform.tool_version import NO_EXTRA_ARGUMENTS

@@ -6,7 +6,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Problems, Severity
 from nyl.core.manual import TREE_DIFFS
 from nyl.core.text import enumerated
-from nyl.engine.rules.enabled_edits import enabled_value, enabling_edit, intended_environments
+from nyl.engine.rules.advice.enabled_edits import enabled_value, enabling_edit, intended_environments
 from nyl.project.loading.discovery import Project
 from nyl.project.units import PUBLICATION_KIND
 

@@ -14,8 +14,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, NylErrors
 from nyl.core.system import write_atomically
 from nyl.core.text import enumerated, suggest
-from nyl.engine.prepare.validation import ProjectCheck
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.validation import ProjectCheck
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.git.local_refs import known_default_branch
 from nyl.git.project_remote import remote_name
 from nyl.project.editing.settings import with_setting

@@ -13,7 +13,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Report, ReportKind
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.git.config import comparable_url
 from nyl.git.project_remote import project_url, remote_name
 from nyl.github import settings_rules as rules

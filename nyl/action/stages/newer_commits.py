@@ -24,9 +24,9 @@ from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.streams import write_out
 from nyl.core.system import Surroundings
 from nyl.core.text import enumerated
-from nyl.engine.prepare.environment_lookup import state_of
-from nyl.engine.prepare.remotes import SourceRemote, own_remote
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.remotes import SourceRemote, own_remote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.environment_lookup import state_of
 from nyl.github.context import ActionsContext
 from nyl.project.resources import Environment
 from nyl.report.terminal import one_line

@@ -11,7 +11,7 @@ from nyl.action.stages import stage_rules as rules
 from nyl.action.stages.stage_checks import check_selection
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.github.context import ActionsContext
 from nyl.project.scaffold.existing_workflows import generation_options
 from nyl.project.scaffold.workflow_check import github_files

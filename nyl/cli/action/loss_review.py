@@ -4,7 +4,7 @@ Suppose that the first pass of `cli/shared/reviewed_runs.py` stops `database`, b
 person has seen that replacement if it is in one of these plans:
 
 * The plan file, if an earlier job made it and a reviewer approved this job.
-* The plan comment of a merged pull request. `engine/rules/comment_approvals.py` decides which comments count.
+* The plan comment of a merged pull request. `engine/rules/plans/comment_approvals.py` decides which comments count.
 
 The result is the changes that were seen, and not an approval by digest, which would also waive the unit's `approval`.
 """
@@ -18,10 +18,10 @@ from nyl.cli.action.review_lookups import comment_approvals, objections_in, run_
 from nyl.core.streams import write_out
 from nyl.core.system import Surroundings
 from nyl.engine.model.results import UnitReport
-from nyl.engine.prepare.plan_files import read_shown_files
-from nyl.engine.rules.comment_approvals import Destruction
-from nyl.engine.rules.permissions import SeenPlan
-from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.engine.prepare.environments.plan_files import read_shown_files
+from nyl.engine.rules.plans.comment_approvals import Destruction
+from nyl.engine.rules.plans.permissions import SeenPlan
+from nyl.engine.rules.plans.reviewed_plan import ShownUnit
 from nyl.github.reviews import is_reviewed
 from nyl.report.markdown.shown_changes import replacement_targets
 

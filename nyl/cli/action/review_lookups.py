@@ -13,7 +13,7 @@ from nyl.action.session import api_client
 from nyl.cli.shared.diagnosis import diagnose
 from nyl.core.streams import write_out
 from nyl.core.system import Surroundings
-from nyl.engine.rules.comment_approvals import CommentApproval, Destruction
+from nyl.engine.rules.plans.comment_approvals import CommentApproval, Destruction
 from nyl.github.actions import workflow_command
 from nyl.github.context import ActionsContext
 from nyl.github.reviews import Review, review_history

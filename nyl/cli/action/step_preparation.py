@@ -20,7 +20,7 @@ from nyl.action.inputs import ActionInputs, Command
 from nyl.action.plan_file import plan_approvals
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings
-from nyl.engine.rules.approvals import COPIED_DIGESTS
+from nyl.engine.rules.plans.approvals import COPIED_DIGESTS
 from nyl.git.remote.mirror_credentials import is_dependabot_run
 from nyl.github.context import ActionsContext, PullRequest
 from nyl.project.github_settings import GitHubSettings

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.engine.model.results import Report, ReportKind
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.trees.discover import (
     ApplicationsRequest,
     DiscoveredApplications,

@@ -28,15 +28,15 @@ from nyl.core.process.cancellation import CancellationToken
 from nyl.core.streams import output_on_terminal
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.commands.reconcile import reconcile
+from nyl.engine.commands.deploy.reconcile import reconcile
 from nyl.engine.model.requests import Confirmation, ReconcileRequest, Selection, TeardownRequest
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.planning.teardown_plans import plan_teardown
-from nyl.engine.prepare.facts import with_facts
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules import confirmations as rules
-from nyl.engine.rules.passes import combined_report
-from nyl.engine.rules.teardown import TeardownPermissions
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.facts import with_facts
+from nyl.engine.rules.plans import confirmations as rules
+from nyl.engine.rules.plans.passes import combined_report
+from nyl.engine.rules.removal.teardown import TeardownPermissions
 from nyl.report import questions
 from nyl.report.held_plans import HeldPlans
 from nyl.report.progress import ProgressMode

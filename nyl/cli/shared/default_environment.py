@@ -14,7 +14,7 @@ def only_environment(options: str = "-e ENV", *, check_checkout: bool = False) -
     from nyl.core.streams import kept_stdout
     from nyl.core.system import surroundings
     from nyl.core.text import enumerated
-    from nyl.engine.prepare.workspace import Workspace
+    from nyl.engine.prepare.repository.workspace import Workspace
 
     usage = f"Select an environment with {options}."
     process = surroundings()

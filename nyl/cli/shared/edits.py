@@ -7,7 +7,7 @@ from nyl.cli.shared.output import Form
 from nyl.cli.shared.view import View
 from nyl.core.exits import Exit
 from nyl.engine.model.results import Report, ReportKind
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.project.editing.resources import Edit, Editable
 
 

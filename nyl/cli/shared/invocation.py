@@ -40,8 +40,8 @@ from nyl.core.tracing import hide_values
 from nyl.engine.model.events import Event, Listener, UnitOutput
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Report, ReportKind
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.approvers import ApproverLookup
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.plans.approvers import ApproverLookup
 from nyl.report.plain_progress import Arrangement, PlainProgress
 from nyl.report.printed_warnings import PrintedWarnings
 from nyl.report.progress import Progress, progress_view, streams_output
@@ -273,7 +273,7 @@ def _with_commit_details(report: Report, workspace: Workspace, view: View) -> Re
     is_for_html_page = report.activity is not None
     if not (view.is_interactive or is_for_html_page or has_failed_deployment(report)):
         return report
-    from nyl.engine.prepare.facts import with_facts
+    from nyl.engine.prepare.states.facts import with_facts
 
     return with_facts(workspace, report)
 
@@ -299,7 +299,7 @@ def _with_adapted_fixes(
     # `overridden_states` has the environments that may run a rollback or a hotfix. `SafeAdvice` adds a caution to a
     # suggested reconcile that would undo one.
     if workspace is not None and workspace.overridden_states:
-        from nyl.engine.commands.advice import SafeAdvice
+        from nyl.engine.commands.incidents.advice import SafeAdvice
 
         advice = SafeAdvice(workspace)
         report = advice.report(report)

@@ -15,7 +15,7 @@ from nyl.cli.shared.view import View
 from nyl.core.exits import Exit
 from nyl.core.streams import stdout_is_a_terminal
 from nyl.engine.model.results import Facts, Report, ReportKind
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.report.documents import json_text, report_document
 from nyl.report.listings import listing_text, plain_data
 from nyl.report.terminal import lines

@@ -20,14 +20,14 @@ from nyl.cli.signals import cancelling_signals
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
-from nyl.engine.commands.reconcile import reconcile
+from nyl.engine.commands.deploy.reconcile import reconcile
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import Report, ReportKind, UnitReport
 from nyl.engine.model.stops import Cause
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.lost_resources import has_seen_losses
-from nyl.engine.rules.passes import combined_report, failed_units, remaining_request
-from nyl.engine.rules.permissions import SeenPlan, SeenPlans
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.plans.lost_resources import has_seen_losses
+from nyl.engine.rules.plans.passes import combined_report, failed_units, remaining_request
+from nyl.engine.rules.plans.permissions import SeenPlan, SeenPlans
 
 SeenLookup = Callable[[str, Sequence[UnitReport]], Mapping[str, Sequence[SeenPlan]]]
 """Takes an environment and its units that stopped at a loss. Returns the plans that a person has seen, by unit."""

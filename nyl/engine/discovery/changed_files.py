@@ -5,11 +5,11 @@ from collections.abc import Mapping
 from functools import cached_property
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.content import MAIN
-from nyl.engine.prepare.inputs import InputReader
-from nyl.engine.prepare.selected_inputs import select_inputs
-from nyl.engine.prepare.units import CheckedUnit, inputs_of
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.content import MAIN
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.units.inputs import InputReader
+from nyl.engine.prepare.units.selected_inputs import select_inputs
+from nyl.engine.prepare.units.units import CheckedUnit, inputs_of
 from nyl.project.units import RenderedUnit
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import SUFFIXES

@@ -16,7 +16,7 @@ from nyl.core.manual import STACK_FILES
 from nyl.core.text import enumerated
 from nyl.engine.discovery.changed_files import ChangedFiles
 from nyl.engine.discovery.missing_units import is_in_other_project
-from nyl.engine.prepare.units import is_terraform
+from nyl.engine.prepare.units.units import is_terraform
 from nyl.project.loading.discovery import Project
 from nyl.project.units import RenderedUnit
 from nyl.units.terraform.analysis.terragrunt.directories import STACK_FILE, StackUnit, missing_stack_units, stack_units

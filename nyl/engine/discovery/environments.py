@@ -21,7 +21,7 @@ from nyl.core.yaml.io import dump
 from nyl.engine.discovery.units import TargetEnvironments
 from nyl.engine.model.requests import Selection
 from nyl.engine.model.selectors import select_environments
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.project.editing import resources
 from nyl.project.editing.resources import Edit, Editable, EditedTree
 from nyl.project.loading.discovery import Project

@@ -17,8 +17,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.engine.prepare.derived.sources import AnalyzedSources
-from nyl.engine.prepare.units import call_driver_hook, is_terraform, source_analysis
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.units.units import call_driver_hook, is_terraform, source_analysis
 from nyl.project.config import FILE_NAME
 from nyl.project.loading.discovery import Project
 from nyl.project.units import RenderedUnit, UnitDocument

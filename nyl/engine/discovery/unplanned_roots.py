@@ -22,9 +22,9 @@ from nyl.engine.discovery.changed_files import ChangedFiles
 from nyl.engine.discovery.changed_stacks import changed_stack_warnings, removed_block_directories
 from nyl.engine.discovery.missing_units import undeclared_directories
 from nyl.engine.prepare.derived.sources import AnalyzedSources
-from nyl.engine.prepare.units import is_terraform, source_analysis
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.enabled_edits import enabled_value, enabling_edit, intended_environments
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.units.units import is_terraform, source_analysis
+from nyl.engine.rules.advice.enabled_edits import enabled_value, enabling_edit, intended_environments
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.templating.units import rendered_unit

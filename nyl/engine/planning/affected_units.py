@@ -15,11 +15,11 @@ from collections.abc import Collection, Iterable, Mapping, Set
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.planning import base_branch
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.project.scaffold.existing_workflows import nyl_workflow_paths
 from nyl.project.scaffold.workflow_check import github_files
 from nyl.project.units import UnitAddress

@@ -16,15 +16,15 @@ from contextlib import suppress
 from typing import Any
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.environment import PreparedEnvironment, prepare_environment, render_environment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.promotions import Promotions
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.secrets_files import SecretsFile
-from nyl.engine.prepare.source_projects import SourceProjects
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.execution_key import execution_key
+from nyl.engine.prepare.environments.environment import PreparedEnvironment, prepare_environment, render_environment
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.environments.promotions import Promotions
+from nyl.engine.prepare.environments.secrets_files import SecretsFile
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.sources import Source
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.trees.source_projects import SourceProjects
+from nyl.engine.rules.keys.execution_key import execution_key
 from nyl.engine.run.own_inputs import own_inputs
 from nyl.project.units import RenderedUnit
 

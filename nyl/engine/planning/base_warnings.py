@@ -15,13 +15,13 @@ from nyl.core.structs import replace
 from nyl.engine.discovery.missing_units import missing_unit_warnings
 from nyl.engine.model.results import Report
 from nyl.engine.planning.base_branch import PrepareAt, changed_secrets, proposed_commit
-from nyl.engine.prepare.checkout_upgrade import upgrade_warnings
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.promotion_paths import unused_path_warnings
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.secrets_checks import prepared_sops_warnings
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.checkout_upgrade import upgrade_warnings
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.environments.promotion_paths import unused_path_warnings
+from nyl.engine.prepare.environments.secrets_checks import prepared_sops_warnings
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.run.recorded_survey import survey_recorded
 from nyl.engine.run.standing_warnings import standing_warnings
 

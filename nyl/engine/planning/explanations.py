@@ -6,10 +6,10 @@ Every plan explains the waiting units that may run. Other units are explained fo
 from nyl.core.sentences import phrased
 from nyl.core.structs import replace
 from nyl.engine.model.results import Explanation, UnitReport
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.resolution.resolutions import Resolution
-from nyl.engine.rules.input_changes import changed_inputs
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.keys.input_changes import changed_inputs
+from nyl.engine.rules.runs.ledger import Ledger
 
 OUTSIDE = Explanation(other=("the unit is no longer part of the environment and has no new inputs to compare",))
 """The explanation for a unit that is leaving."""

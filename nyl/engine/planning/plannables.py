@@ -14,24 +14,24 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.execution.records import RunFacts, desired_document
+from nyl.engine.execution.scheduling.records import RunFacts, desired_document
 from nyl.engine.model.results import Action, UnitReport
-from nyl.engine.prepare.checkouts import UnitCheckouts, plan_checkouts
-from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
-from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal.deletions import Deletions
+from nyl.engine.prepare.history.recorded_units import RecordedUnit, RecordedUnits
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.units.checkouts import UnitCheckouts, plan_checkouts
+from nyl.engine.prepare.units.units import CheckedUnit
+from nyl.engine.removal.teardowns.deletions import Deletions
 from nyl.engine.resolution.resolutions import Resolution
-from nyl.engine.rules.exec_repairs import repair_of
-from nyl.engine.rules.lifecycle import is_in_progress, is_partly_removed
-from nyl.engine.rules.teardown import TeardownStatus
+from nyl.engine.rules.executions.exec_repairs import repair_of
+from nyl.engine.rules.removal.lifecycle import is_in_progress, is_partly_removed
+from nyl.engine.rules.removal.teardown import TeardownStatus
 from nyl.engine.run.survey import Survey
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
 from nyl.units.driver import Capability, ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory, PlanOutcome
 
 if TYPE_CHECKING:  # an empty plan does not import these
-    from nyl.engine.execution.executor import UnitExecutor
+    from nyl.engine.execution.drivers.executor import UnitExecutor
     from nyl.project.loading.discovery import Project
     from nyl.units.context import UnitContext
 
@@ -150,7 +150,7 @@ def _plannable_teardown(loaded: RecordedUnit | NylError, deletions: Deletions) -
         return plan_teardown(unit.driver, resolved, context, receipt)
 
     def request_claims(executor: "UnitExecutor") -> None:
-        from nyl.engine.execution.new_claims import ClaimFinder
+        from nyl.engine.execution.drivers.new_claims import ClaimFinder
 
         commit = deletions.removals.facts.source_commit
         # A new unit may be `cache` under another name, so `ClaimFinder` asks its driver which resources it would use.

@@ -31,14 +31,20 @@ from nyl.engine.planning.base_branch import (
     proposed_commit,
     units_with_changed_secrets,
 )
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.promotions import Promotions, source_path, upstream_environments
-from nyl.engine.prepare.read_files import reads_at
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.stage_edits import UnitEdits, changed_fields, has_unplanned_edits, line_edit, value_edits
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.environments.promotions import Promotions, source_path, upstream_environments
+from nyl.engine.prepare.environments.read_files import reads_at
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.units.units import CheckedUnit
+from nyl.engine.rules.promotions.stage_edits import (
+    UnitEdits,
+    changed_fields,
+    has_unplanned_edits,
+    line_edit,
+    value_edits,
+)
 from nyl.engine.run.own_inputs import recorded_values, unit_version
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath

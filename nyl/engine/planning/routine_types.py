@@ -15,8 +15,8 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Report, UnitReport
 from nyl.engine.model.traits import traits_of
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.project.loading.discovery import Project
 from nyl.project.units import UnitAddress
 from nyl.units.terraform.replacements import (

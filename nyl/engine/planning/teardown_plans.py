@@ -20,29 +20,30 @@ from nyl.core.exits import Exit
 from nyl.core.process.workers import Job
 from nyl.core.sentences import command
 from nyl.core.structs import replace
-from nyl.engine.execution.agenda import RunOutcome
-from nyl.engine.execution.records import RunFacts
+from nyl.engine.execution.scheduling.agenda import RunOutcome
+from nyl.engine.execution.scheduling.records import RunFacts
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.model.selectors import units_by_environment
 from nyl.engine.planning.driver_plans import collect_driver_plans
 from nyl.engine.planning.plannables import plannable_teardowns
-from nyl.engine.prepare.environment_lookup import selected_environments
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal import forced_teardowns, teardown_requests
-from nyl.engine.removal.deletions import Deletions
-from nyl.engine.removal.planned_deletions import planned_deletions
-from nyl.engine.removal.teardown_warnings import waiting_warnings
-from nyl.engine.removal.teardowns import Teardowns
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.history.recorded_units import RecordedUnits
+from nyl.engine.prepare.repository.sources import Source
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.environment_lookup import selected_environments
+from nyl.engine.removal.reports import forced_teardowns
+from nyl.engine.removal.reports.planned_deletions import planned_deletions
+from nyl.engine.removal.reports.teardown_warnings import waiting_warnings
+from nyl.engine.removal.teardowns import requests as teardown_requests
+from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.resolution.ledger_loading import load_ledger
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.repeat_commands import redeploy_command
-from nyl.engine.rules.requested_teardowns import TeardownOptions, rejected_teardowns, skipped_teardowns
-from nyl.engine.rules.teardown import TeardownPermissions, queued_deletions
+from nyl.engine.rules.advice.repeat_commands import redeploy_command
+from nyl.engine.rules.removal.requested_teardowns import TeardownOptions, rejected_teardowns, skipped_teardowns
+from nyl.engine.rules.removal.teardown import TeardownPermissions, queued_deletions
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.resources import Enforcement, Environment
 from nyl.state.model.documents import TeardownRequested
 

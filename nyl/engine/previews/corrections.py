@@ -17,15 +17,15 @@ from nyl.core.sentences import Sentence
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.references import Reference, substitute
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.environment_lookup import preview_environment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.spec_hooks import completer
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.states.environment_lookup import preview_environment
+from nyl.engine.prepare.units.spec_hooks import completer
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.producers import ProducerReceipt
-from nyl.engine.rules.attempts import for_teardown
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.resources.attempts import for_teardown
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import DesiredUnit
 

@@ -23,26 +23,26 @@ from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.sentences import Sentence, preview_command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated, suggest
-from nyl.engine.commands.reconcile import reconcile
+from nyl.engine.commands.deploy.reconcile import reconcile
 from nyl.engine.model.activity import PreviewReport
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result
 from nyl.engine.model.stops import Cause
 from nyl.engine.model.traits import traits_of
-from nyl.engine.prepare.environment_lookup import preview_environment
-from nyl.engine.prepare.invocation import open_invocation
-from nyl.engine.prepare.preview_templates import template_problems
-from nyl.engine.prepare.previews import changed_error, check_name, describe_preview
-from nyl.engine.prepare.runners import runner_name
-from nyl.engine.prepare.sources import head_commit
-from nyl.engine.prepare.states import States
-from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.prepare.environments.invocation import open_invocation
+from nyl.engine.prepare.environments.preview_templates import template_problems
+from nyl.engine.prepare.repository.runners import runner_name
+from nyl.engine.prepare.repository.sources import head_commit
+from nyl.engine.prepare.repository.workspace import Workspace, commit_identity
+from nyl.engine.prepare.states.environment_lookup import preview_environment
+from nyl.engine.prepare.states.previews import changed_error, check_name, describe_preview
+from nyl.engine.prepare.states.states import States
 from nyl.engine.previews import revival
 from nyl.engine.previews.missing_producers import with_missing_producers
 from nyl.engine.previews.records import combined, write_record
-from nyl.engine.rules.approvers import ApproverLookup
-from nyl.engine.rules.attempts import for_teardown
-from nyl.engine.rules.previews import DeployedScript, replaced_teardown_warning
+from nyl.engine.rules.plans.approvers import ApproverLookup
+from nyl.engine.rules.resources.attempts import for_teardown
+from nyl.engine.rules.resources.previews import DeployedScript, replaced_teardown_warning
 from nyl.engine.run.transaction import LeaseHook, Transaction
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import EnvironmentTemplate

@@ -8,7 +8,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence, preview_command
 from nyl.core.text import enumerated, is_name
-from nyl.engine.prepare.states import States
+from nyl.engine.prepare.states.states import States
 from nyl.project.config import FILE_NAME
 from nyl.project.resources import PREVIEW_REFS, StateLocation
 from nyl.state.model.refs import RunRefKind

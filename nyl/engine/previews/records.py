@@ -6,7 +6,7 @@ from nyl.core.codes import Code
 from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Result
-from nyl.engine.prepare.state_owner import WorkspaceOwner
+from nyl.engine.prepare.states.owner import WorkspaceOwner
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, with_commit_message
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.state.leasing.session import Session

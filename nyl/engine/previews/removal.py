@@ -23,34 +23,34 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import preview_command
 from nyl.core.structs import replace
-from nyl.engine.commands.teardown import TeardownRun
-from nyl.engine.execution.executor import UnitExecutor
-from nyl.engine.execution.records import RunFacts
+from nyl.engine.commands.teardown.teardown import TeardownRun
+from nyl.engine.execution.drivers.executor import UnitExecutor
+from nyl.engine.execution.scheduling.records import RunFacts
 from nyl.engine.model.activity import PreviewReport
 from nyl.engine.model.requests import TeardownRequest
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Report, ReportKind
-from nyl.engine.prepare.environment_lookup import preview_environment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.previews import changed_error, check_name, describe_preview
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.states import States
-from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace, commit_identity
+from nyl.engine.prepare.states.environment_lookup import preview_environment
+from nyl.engine.prepare.states.previews import changed_error, check_name, describe_preview
+from nyl.engine.prepare.states.states import States
 from nyl.engine.previews.clone_refs import forget_other_previews, forget_preview
 from nyl.engine.previews.corrections import corrections_at
 from nyl.engine.previews.leftovers import late_run_warnings, leftover_warnings
 from nyl.engine.previews.records import combined, write_record
-from nyl.engine.removal.removals import Removals, recorded_drivers
-from nyl.engine.removal.teardown_agenda import TeardownAgenda
-from nyl.engine.removal.teardown_requests import checks_for_request
-from nyl.engine.removal.teardown_runner import teardown_runner
-from nyl.engine.removal.teardowns import Teardowns
+from nyl.engine.removal.teardowns.agenda import TeardownAgenda
+from nyl.engine.removal.teardowns.removals import Removals, recorded_drivers
+from nyl.engine.removal.teardowns.requests import checks_for_request
+from nyl.engine.removal.teardowns.runner import teardown_runner
+from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.resolution.ledger_loading import load_ledger
-from nyl.engine.rules.approvals import Approvals
-from nyl.engine.rules.attempts import attempts_of, for_teardown, with_teardown_copy, without_attempts
-from nyl.engine.rules.claim_conflicts import SEPARATE_PREVIEW
-from nyl.engine.rules.ledger import Edits, Ledger
-from nyl.engine.rules.previews import adds_own_claim
-from nyl.engine.rules.teardown import TeardownPermissions
+from nyl.engine.rules.plans.approvals import Approvals
+from nyl.engine.rules.removal.teardown import TeardownPermissions
+from nyl.engine.rules.resources.attempts import attempts_of, for_teardown, with_teardown_copy, without_attempts
+from nyl.engine.rules.resources.claim_conflicts import SEPARATE_PREVIEW
+from nyl.engine.rules.resources.previews import adds_own_claim
+from nyl.engine.rules.runs.ledger import Edits, Ledger
 from nyl.engine.run.transaction import Transaction
 from nyl.project.config import FILE_NAME, load_config
 from nyl.project.resources import Environment, StateLocation

@@ -16,9 +16,9 @@ from collections.abc import Mapping, Set
 
 from nyl.core.structs import replace
 from nyl.engine.model.traits import traits_of
-from nyl.engine.rules.attempts import for_teardown, with_attempts
-from nyl.engine.rules.claims import named_claims, script_claims, shared_resource
-from nyl.engine.rules.lifecycle import is_in_progress, is_requested_or_started, mark_active, without_teardown
+from nyl.engine.rules.removal.lifecycle import is_in_progress, is_requested_or_started, mark_active, without_teardown
+from nyl.engine.rules.resources.attempts import for_teardown, with_attempts
+from nyl.engine.rules.resources.claims import named_claims, script_claims, shared_resource
 from nyl.engine.run.state_operations import DraftTransition
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import (

@@ -7,8 +7,8 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Shipment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.promotion.states import SettledVersions
 from nyl.engine.resolution.shipment_scopes import ShipmentScopes
 from nyl.engine.resolution.shipments import held_units, source_shipments, value_shipments

@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from nyl.engine.promotion.states import SettledVersion, SettledVersions, scope_label
 from nyl.engine.promotion.timeline import Revision
-from nyl.engine.rules.attestations import tested_units
-from nyl.engine.rules.standing_failures import CommitResult
+from nyl.engine.rules.promotions.attestations import tested_units
+from nyl.engine.rules.promotions.standing_failures import CommitResult
 from nyl.state.model.attestations import ENVIRONMENT_SCOPE, Attestation, AttestationResult
 from nyl.state.model.commit_message import ENVIRONMENT, OPERATION, READ_DESIRED, SOURCE_COMMIT
 from nyl.state.model.lease import recorded_runs
@@ -32,7 +32,7 @@ _SUMMARIZED_POSITION = 2**40
 """The position of a summary's first result. A summary stores no positions, so its results count as older than all else.
 
 That errs toward rejecting a version. For example, a rebased commit inherits the failure of the original commit only if
-that failure is older than its own deployment (see `rules/standing_failures.py`).
+that failure is older than its own deployment (see `rules/promotions/standing_failures.py`).
 """
 
 

@@ -10,8 +10,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
-from nyl.engine.prepare.states import States
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.states import States
 from nyl.engine.promotion.states import read_versions
 from nyl.project.resources import Environment
 from nyl.state.model.promotions import PromotionRecord

@@ -14,8 +14,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.text import enumerated
-from nyl.engine.prepare.environment_lookup import declared_environment
-from nyl.engine.prepare.states import States
+from nyl.engine.prepare.states.environment_lookup import declared_environment
+from nyl.engine.prepare.states.states import States
 from nyl.engine.promotion.decision import Promotion
 from nyl.engine.promotion.refusals import rejection_notice
 from nyl.engine.promotion.requirements import describe_rejection

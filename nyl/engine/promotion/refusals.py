@@ -21,10 +21,10 @@ from nyl.engine.promotion.requirements import Requirements, describe_rejection, 
 from nyl.engine.promotion.search import Search
 from nyl.engine.promotion.states import SettledVersion
 from nyl.engine.promotion.unsettled import unsettled_reason
-from nyl.engine.rules.overtaking import holds_to_add
-from nyl.engine.rules.rollback_advice import run_steps
-from nyl.engine.rules.stages import unrecorded_commit_fix
-from nyl.engine.rules.versions import FailedAttestation, Rejection, RolledBack
+from nyl.engine.rules.promotions.overtaking import holds_to_add
+from nyl.engine.rules.promotions.stages import unrecorded_commit_fix
+from nyl.engine.rules.promotions.versions import FailedAttestation, Rejection, RolledBack
+from nyl.engine.rules.rollbacks.advice import run_steps
 from nyl.project.resources import EvidenceLevel, PromotionPath
 from nyl.state.model.promotions import PromotionRecord
 

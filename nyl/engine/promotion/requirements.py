@@ -19,9 +19,9 @@ from nyl.core.clock import Instant, format_duration
 from nyl.core.sentences import Sentence, listed
 from nyl.engine.model.traits import traits_of
 from nyl.engine.promotion.states import Drift, SettledVersion, scope_label
-from nyl.engine.rules.attestation_advice import driver_retest_commands, pending_clause, rerun_advice
-from nyl.engine.rules.attestation_status import document_reports, may_verify
-from nyl.engine.rules.versions import FailedAttestation, Rejection, RolledBack, soak_periods
+from nyl.engine.rules.advice.attestations import driver_retest_commands, pending_clause, rerun_advice
+from nyl.engine.rules.promotions.attestation_status import document_reports, may_verify
+from nyl.engine.rules.promotions.versions import FailedAttestation, Rejection, RolledBack, soak_periods
 from nyl.project.resources import EvidenceLevel
 from nyl.state.model.attestations import ENVIRONMENT_SCOPE, AttestationResult, declared_names
 from nyl.state.model.promotions import AttestationEvidence, IgnoredAttestation

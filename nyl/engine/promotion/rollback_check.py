@@ -12,16 +12,16 @@ from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command, listed
 from nyl.core.text import enumerated
 from nyl.engine.model.references import Reference
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.states import States
-from nyl.engine.prepare.units import CheckedUnit, recovery_policy
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.sources import Source
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.states import States
+from nyl.engine.prepare.units.units import CheckedUnit, recovery_policy
 from nyl.engine.promotion.target_check import commit_to_deploy, open_target, with_record
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.producers import Unavailable
-from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
-from nyl.engine.rules.recovery_steps import retry_command
+from nyl.engine.rules.advice.next_steps import REVIEW_SCRIPTS
+from nyl.engine.rules.executions.decision import DecisionStatus
+from nyl.engine.rules.recovery.steps import retry_command
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.project.resources import Environment
 from nyl.project.units import UnitAddress

@@ -39,8 +39,8 @@ from nyl.engine.promotion.requirements import (
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledVersion, SettledVersions
 from nyl.engine.promotion.values import available_values
-from nyl.engine.rules import overtaking
-from nyl.engine.rules.versions import (
+from nyl.engine.rules.promotions import overtaking
+from nyl.engine.rules.promotions.versions import (
     FailedAttestation,
     Rejection,
     UnreadableStage,

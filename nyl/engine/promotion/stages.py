@@ -21,14 +21,21 @@ from itertools import chain, islice
 from nyl.core.canonical import canonical_json
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.promotion.evidence import EvidenceLog, PastPromotion, summarized_attestation
 from nyl.engine.promotion.states import SettledVersion, SettledVersions, declared_attestations, scope_label
 from nyl.engine.promotion.unit_rollbacks import rolled_back_units
-from nyl.engine.rules import versions
-from nyl.engine.rules.standing_failures import CommitResult, results_to_keep, standing_failure
-from nyl.engine.rules.versions import Change, FailedAttestation, Rejection, RolledBack, UnreadableStage, Version
+from nyl.engine.rules.promotions import versions
+from nyl.engine.rules.promotions.standing_failures import CommitResult, results_to_keep, standing_failure
+from nyl.engine.rules.promotions.versions import (
+    Change,
+    FailedAttestation,
+    Rejection,
+    RolledBack,
+    UnreadableStage,
+    Version,
+)
 from nyl.git.deepening import fetch_commit
 from nyl.git.history import precedes
 from nyl.git.hunks import changed_lines

@@ -24,11 +24,11 @@ from typing import NamedTuple
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport
-from nyl.engine.prepare.states import States
+from nyl.engine.prepare.states.states import States
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
-from nyl.engine.rules.attestation_status import document_reports, environment_attestation_names
-from nyl.engine.rules.drift import DRIFTED
-from nyl.engine.rules.lifecycle import is_tombstone
+from nyl.engine.rules.executions.drift import DRIFTED
+from nyl.engine.rules.promotions.attestation_status import document_reports, environment_attestation_names
+from nyl.engine.rules.removal.lifecycle import is_tombstone
 from nyl.project.resources import Environment
 from nyl.state.model import renaming
 from nyl.state.model.attestations import (

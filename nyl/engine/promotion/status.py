@@ -18,9 +18,9 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, PendingPromotion, PromotionStatus, PromotionSummary
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.environment_lookup import declared_environment
-from nyl.engine.prepare.states import States
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.states.environment_lookup import declared_environment
+from nyl.engine.prepare.states.states import States
 from nyl.engine.promotion.decision import is_applied
 from nyl.engine.promotion.refusals import rejection_notice
 from nyl.engine.promotion.search import PromoteRequest, Search
@@ -28,7 +28,7 @@ from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledVersion, read_versions
 from nyl.engine.promotion.unsettled import unsettled_reason
 from nyl.engine.promotion.values import lacking_values
-from nyl.engine.rules.deployment import deployment_problem
+from nyl.engine.rules.runs.deployment import deployment_problem
 from nyl.project.resources import Environment, PromotionPath
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot

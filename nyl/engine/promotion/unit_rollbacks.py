@@ -9,7 +9,7 @@ from itertools import takewhile
 
 from nyl.engine.promotion.states import SettledVersion, SettledVersions
 from nyl.engine.promotion.timeline import Revision
-from nyl.engine.rules.rollback_holds import is_rolled_back_unit, restored_commit
+from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit, restored_commit
 from nyl.state.model.commit_message import OPERATION
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.storage import codec

@@ -3,8 +3,8 @@
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Result
 from nyl.engine.promotion.states import SettledVersions
-from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.overtaking import runs_held_version
+from nyl.engine.rules.promotions.overtaking import runs_held_version
+from nyl.engine.rules.resources.attempts import has_attempt
 from nyl.state.model.commit_message import (
     ENVIRONMENT,
     OPERATION,

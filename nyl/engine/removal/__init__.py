@@ -1,9 +1,9 @@
 """Tear down, retain or release the units that the source commit no longer declares.
 
-`leaving.py` marks those units, and `removals.py` describes them. Start at `teardowns.py`, which goes through them in
-order, and records what `teardown_decisions.py` decides on each. `protection.py` finds the consumers that stop a
-teardown, and `teardown_agenda.py` runs the others. `teardown_warnings.py`, `teardown_waits.py` and `rename_warnings.py`
-tell the user what to do next. These terms describe the units:
+Start at `teardowns`, which marks those units and decides on each. It learns from `evidence` whether a removal was
+intended, and from `consumers` who still uses a unit. `reports` tells the user what to do next.
+
+These terms describe the units:
 
 * A *persistent* unit's resources outlast its removal: it declares Retain, or is a tombstone with resources.
 * A *pass-through* unit has neither a teardown nor Retain, as with an image build. A persistent unit that uses it also

@@ -4,11 +4,11 @@ Suppose that the job of commit 1 starts after commit 2 was pushed to `main`. `ne
 `engine/run/newer_tip.py` can stop the job if commit 2 reverts what it would deploy.
 """
 
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.runners import ci_run
-from nyl.engine.prepare.source_branch import newer_tips
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.runners import ci_run
+from nyl.engine.prepare.repository.source_branch import newer_tips
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.git.history import precedes
 from nyl.git.local_refs import is_checked_out_by_tag, tags_at
 from nyl.git.partial_clones import fetch_trees

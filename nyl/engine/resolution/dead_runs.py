@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from nyl.core.clock import Instant
-from nyl.engine.rules.dead_run_entries import has_later_receipt, sort_runs
+from nyl.engine.rules.recovery.dead_run_entries import has_later_receipt, sort_runs
 from nyl.state.model.coordination import LeaseState, RunRecord
 from nyl.state.model.lease import assess_lease, is_live, needs_import, unrecorded_breaks
 from nyl.state.model.snapshot import RunRef, StateSnapshot

@@ -18,19 +18,19 @@ from msgspec import Struct
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.references import substitute
-from nyl.engine.prepare.promotions import Promotions
-from nyl.engine.prepare.spec_hooks import CompletionOf
-from nyl.engine.prepare.units import CheckedUnit, declared_inputs, recovery_policy
+from nyl.engine.prepare.environments.promotions import Promotions
+from nyl.engine.prepare.units.spec_hooks import CompletionOf
+from nyl.engine.prepare.units.units import CheckedUnit, declared_inputs, recovery_policy
 from nyl.engine.resolution.producers import (
     ProducerReceipt,
 )
 from nyl.engine.resolution.resolutions import KeyedInputs, Producers, SourceFacts
-from nyl.engine.rules.attempts import last_success
-from nyl.engine.rules.dependency_runs import with_dependency_runs, with_followed_runs
-from nyl.engine.rules.equivalent_keys import key_for_receipt, without_upgrade_reruns
-from nyl.engine.rules.execution_key import with_dependency_keys
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.read_files import script_key
+from nyl.engine.rules.executions.read_files import script_key
+from nyl.engine.rules.keys.dependency_runs import with_dependency_runs, with_followed_runs
+from nyl.engine.rules.keys.equivalent_keys import key_for_receipt, without_upgrade_reruns
+from nyl.engine.rules.keys.execution_key import with_dependency_keys
+from nyl.engine.rules.resources.attempts import last_success
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputRecord, Provenance, Receipt
 from nyl.units.driver import RecoveryPolicy

@@ -25,17 +25,17 @@ from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.references import Reference
 from nyl.engine.model.requests import Selection, SourceChoice
-from nyl.engine.prepare.environment import RenderedEnvironment
-from nyl.engine.prepare.invocation import open_invocation
-from nyl.engine.prepare.recorded_names import RecordedNames
-from nyl.engine.prepare.recorded_units import as_checked
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.states import States, artifact_reader
+from nyl.engine.prepare.environments.environment import RenderedEnvironment
+from nyl.engine.prepare.environments.invocation import open_invocation
+from nyl.engine.prepare.history.recorded_names import RecordedNames
+from nyl.engine.prepare.history.recorded_units import as_checked
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.sources import Source
+from nyl.engine.prepare.states.states import States, artifact_reader
 from nyl.engine.resolution.producers import ProducerReceipt, Unavailable, UpstreamOutcome, recorded_producer_receipt
-from nyl.engine.rules.attestations import upstream_runs
-from nyl.engine.rules.former_units import former_units
-from nyl.engine.rules.lifecycle import abandon_command, is_in_progress, is_requested_or_started
+from nyl.engine.rules.promotions.attestations import upstream_runs
+from nyl.engine.rules.removal.former_units import former_units
+from nyl.engine.rules.removal.lifecycle import abandon_command, is_in_progress, is_requested_or_started
 from nyl.git.history import search_history
 from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import Environment

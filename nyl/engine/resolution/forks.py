@@ -27,15 +27,15 @@ from functools import cache, partial
 from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.declaration_history import DeclarationHistory
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.recorded_names import name_among
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.unit_versions import UnitVersions
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.ancestry import UnitVersion, has_own_change, missing_changes
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.spared_units import Relation, keeps_unit, removes_spared_unit
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.history.declaration_history import DeclarationHistory
+from nyl.engine.prepare.history.recorded_names import name_among
+from nyl.engine.prepare.history.unit_versions import UnitVersions
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.commits.ancestry import UnitVersion, has_own_change, missing_changes
+from nyl.engine.rules.commits.spared_units import Relation, keeps_unit, removes_spared_unit
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.git.history import is_known_ancestor, precedes, search_history
 from nyl.git.merges import combined_merge_bases
 from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity

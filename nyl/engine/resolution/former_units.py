@@ -18,16 +18,16 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.model.stops import Cause
-from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolutions import Resolution
-from nyl.engine.rules.attempts import may_exist
-from nyl.engine.rules.decision import Decision, DecisionStatus, blocked
-from nyl.engine.rules.former_units import former_units, without_recorded
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import is_owned, mark_active
+from nyl.engine.rules.executions.decision import Decision, DecisionStatus, blocked
+from nyl.engine.rules.removal.former_units import former_units, without_recorded
+from nyl.engine.rules.removal.lifecycle import is_owned, mark_active
+from nyl.engine.rules.resources.attempts import may_exist
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import is_forward_only
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import FormerUnit

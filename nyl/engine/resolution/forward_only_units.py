@@ -8,19 +8,24 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.model.stops import Cause
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.resolution.permits import due_retest
 from nyl.engine.resolution.resolutions import Resolution, SourceFacts
-from nyl.engine.rules.attempts import attempts_of
-from nyl.engine.rules.decision import (
+from nyl.engine.rules.executions.decision import (
     DecisionStatus,
     decide_blocked,
     needs_retry,
 )
-from nyl.engine.rules.drift import drift_of
-from nyl.engine.rules.forward_only import decide_kept, forward_only_commit, lost_history_reason, lost_history_warning
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.run_rules import RunRules
+from nyl.engine.rules.executions.drift import drift_of
+from nyl.engine.rules.executions.forward_only import (
+    decide_kept,
+    forward_only_commit,
+    lost_history_reason,
+    lost_history_warning,
+)
+from nyl.engine.rules.executions.run_rules import RunRules
+from nyl.engine.rules.resources.attempts import attempts_of
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import ObservedUnit
 
 

@@ -1,4 +1,4 @@
-"""Read the versions of a unit that `engine/rules/hotfix_edits.py` compares.
+"""Read the versions of a unit that `engine/rules/rollbacks/hotfix_edits.py` compares.
 
     base --- hotfix            deployed with --source
         \\--- ... --- source    about to be deployed
@@ -11,14 +11,14 @@ from collections.abc import Sequence
 from functools import cache
 
 from nyl.core.pointers import field_path
-from nyl.engine.prepare.content import MAIN
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.read_files import reads_at
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.unit_versions import UnitVersions
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.ancestry import UnitVersion
-from nyl.engine.rules.hotfix_edits import EditOutcome, Texts, compare, spec_texts
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.read_files import reads_at
+from nyl.engine.prepare.history.unit_versions import UnitVersions
+from nyl.engine.prepare.repository.content import MAIN
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.commits.ancestry import UnitVersion
+from nyl.engine.rules.rollbacks.hotfix_edits import EditOutcome, Texts, compare, spec_texts
 from nyl.git.history import fetch_between, precedes
 from nyl.git.merges import fetch_merge_base
 from nyl.git.partial_clones import fetch_trees

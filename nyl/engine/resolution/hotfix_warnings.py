@@ -13,10 +13,10 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.resolution.hotfix_comparison import HotfixComparison
-from nyl.engine.rules.hotfixes import goes_back
+from nyl.engine.rules.rollbacks.hotfixes import goes_back
 from nyl.state.model.commit_message import has_source_override
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.renaming import former_names

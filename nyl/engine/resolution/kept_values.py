@@ -22,11 +22,11 @@ from nyl.core.pointers import get, lies_in
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.model.references import read_promotion_references, read_references
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.promotions import source_path, upstream_environments
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.unit_versions import UnitVersions
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.promotions import source_path, upstream_environments
+from nyl.engine.prepare.history.unit_versions import UnitVersions
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.resolution.positions import SourceAncestry
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath, ValueSelector

@@ -16,13 +16,13 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.prepare.states import ledger_of
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.states.states import ledger_of
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.resolution.dead_runs import importable_runs
-from nyl.engine.rules.dead_run_entries import sort_runs
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.renames import NamesInHistory, find_renames
-from nyl.engine.rules.takeover import take_over
+from nyl.engine.rules.recovery.dead_run_entries import sort_runs
+from nyl.engine.rules.recovery.takeover import take_over
+from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.rules.runs.renames import NamesInHistory, find_renames
 from nyl.state.model.coordination import predates
 from nyl.state.model.lease import unrecorded_breaks
 from nyl.state.model.renaming import Renaming, with_stored_names

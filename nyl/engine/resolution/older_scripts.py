@@ -1,7 +1,7 @@
 """Find out whether a run would replace a script that may be a migration with an older version.
 
 Suppose that `grant` ran at commit B. `--source A` has an older version of it. So does a revert of B, but that is an
-ordinary release, which runs the script. `engine/rules/older_scripts.py` has the rules.
+ordinary release, which runs the script. `engine/rules/executions/older_scripts.py` has the rules.
 """
 
 from contextlib import suppress
@@ -9,12 +9,12 @@ from contextlib import suppress
 from msgspec import Struct
 
 from nyl.core import pointers
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.promotions import Promotions
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.promotions import Promotions
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.resolution.forks import Forks
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.older_scripts import may_change, protected_version
+from nyl.engine.rules.executions.older_scripts import may_change, protected_version
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit
 
 

@@ -13,8 +13,8 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.resolution.source_comparison import SourceComparison
 from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import EnvironmentSource

@@ -13,19 +13,19 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.structs import replace
-from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.prepare.units.units import CheckedUnit, recovery_policy
 from nyl.engine.resolution.resolutions import KeyedInputs, Resolution, SourceFacts
-from nyl.engine.rules.decision import (
+from nyl.engine.rules.executions.decision import (
     Decision,
     DecisionStatus,
 )
-from nyl.engine.rules.drift import drift_of
-from nyl.engine.rules.exec_repairs import repair_of
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.older_scripts import is_only_rerun
-from nyl.engine.rules.retests import Retest, RetestMethod, outdating_dependency, retest_method
-from nyl.engine.rules.reviewed_plan import ReviewDecision
-from nyl.engine.rules.run_rules import Candidate, RunRules, permit, permit_unevaluated
+from nyl.engine.rules.executions.drift import drift_of
+from nyl.engine.rules.executions.exec_repairs import repair_of
+from nyl.engine.rules.executions.older_scripts import is_only_rerun
+from nyl.engine.rules.executions.retests import Retest, RetestMethod, outdating_dependency, retest_method
+from nyl.engine.rules.executions.run_rules import Candidate, RunRules, permit, permit_unevaluated
+from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.attestations import declared_names
 from nyl.state.model.documents import Receipt
 from nyl.units.driver import RecoveryPolicy

@@ -6,11 +6,11 @@ from functools import cache, partial
 from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.resolution.dead_runs import interrupted_reconciles
-from nyl.engine.rules.cautions import DeployedVersion
-from nyl.engine.rules.pauses import Move, SourcePosition, override_after
+from nyl.engine.rules.rollbacks.cautions import DeployedVersion
+from nyl.engine.rules.rollbacks.pauses import Move, SourcePosition, override_after
 from nyl.git.history import is_known_ancestor, precedes
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.promotions import PromotionRecord

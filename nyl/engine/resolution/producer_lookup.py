@@ -12,7 +12,7 @@ from collections.abc import Callable, Container, Mapping
 from msgspec import Struct
 
 from nyl.core.sentences import Clauses
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.resolution.producers import (
     ProducerReceipt,
     Unavailable,
@@ -21,11 +21,11 @@ from nyl.engine.resolution.producers import (
     with_fix_as_warning,
 )
 from nyl.engine.resolution.resolutions import Producers, Resolution
-from nyl.engine.rules.attestations import Dependencies
-from nyl.engine.rules.decision import (
+from nyl.engine.rules.executions.decision import (
     DecisionStatus,
 )
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.promotions.attestations import Dependencies
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import UnitAddress
 from nyl.state.model.attestations import declared_names
 

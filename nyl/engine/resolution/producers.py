@@ -19,12 +19,12 @@ from nyl.core.structs import replace
 from nyl.engine.model.references import Reference
 from nyl.engine.model.results import AttestationReport, AttestationStatus
 from nyl.engine.model.stops import Awaited
-from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
-from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.attestation_advice import describe_unmet, preview_retest, unmet_remedy
-from nyl.engine.rules.attestation_status import document_reports, may_verify
-from nyl.engine.rules.decision import Decision, DecisionStatus
-from nyl.engine.rules.lifecycle import is_requested_or_started, without_teardown_condition
+from nyl.engine.prepare.units.units import CheckedUnit, needs_approval_to_rerun
+from nyl.engine.rules.advice.attestations import describe_unmet, preview_retest, unmet_remedy
+from nyl.engine.rules.executions.decision import Decision, DecisionStatus
+from nyl.engine.rules.promotions.attestation_status import document_reports, may_verify
+from nyl.engine.rules.removal.lifecycle import is_requested_or_started, without_teardown_condition
+from nyl.engine.rules.resources.attempts import has_attempt
 from nyl.project.units import UnitAddress
 from nyl.state.model.attestations import Attestations, declared_names, document_for, receipt_subject
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Provenance, Receipt

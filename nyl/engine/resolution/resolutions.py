@@ -7,17 +7,17 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.model.reads import ChangedRead
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.resolution.older_scripts import OlderScripts
 from nyl.engine.resolution.producers import (
     ProducerReceipt,
     Unavailable,
 )
-from nyl.engine.rules.decision import (
+from nyl.engine.rules.executions.decision import (
     Decision,
     DecisionStatus,
 )
-from nyl.engine.rules.retests import Retest, RetestMethod
+from nyl.engine.rules.executions.retests import Retest, RetestMethod
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputRecord, Provenance, Receipt
 

@@ -16,8 +16,8 @@ from functools import cache
 from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.invocation import Invocation
 from nyl.project.resources import PromotionPath
 
 

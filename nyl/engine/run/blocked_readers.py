@@ -7,11 +7,11 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import REASON, Phrase, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Explanation, Result, UnitReport
-from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolutions import Resolution
-from nyl.engine.rules.input_changes import changed_inputs
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.keys.input_changes import changed_inputs
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import UnitAddress
 
 

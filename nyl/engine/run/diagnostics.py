@@ -31,24 +31,24 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.execution.recreations import recreation_warnings
-from nyl.engine.execution.unit_warnings import condition_warnings, resolution_diagnostics
+from nyl.engine.execution.reports.recreations import recreation_warnings
+from nyl.engine.execution.reports.unit_warnings import condition_warnings, resolution_diagnostics
 from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.model.stops import Cause
-from nyl.engine.prepare.checkout_upgrade import upgrade_warnings
-from nyl.engine.removal.leaving_reports import leaving_warning
-from nyl.engine.removal.rename_warnings import rename_warnings, with_rename_fixes
-from nyl.engine.removal.teardown_warnings import deletion_warnings
+from nyl.engine.prepare.environments.checkout_upgrade import upgrade_warnings
+from nyl.engine.removal.reports.leaving_reports import leaving_warning
+from nyl.engine.removal.reports.rename_warnings import rename_warnings, with_rename_fixes
+from nyl.engine.removal.reports.teardown_warnings import deletion_warnings
 from nyl.engine.resolution.former_units import skipped_scripts
-from nyl.engine.rules.ancestry import with_invalid_tip_fix
-from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.conditions import former_incarnation_warnings, with_rollback_fix
-from nyl.engine.rules.forward_only import forward_only_commit
-from nyl.engine.rules.kept_versions import keeping_version
-from nyl.engine.rules.pause_messages import pause_warning, resume_step, resumed_warning, source_step
-from nyl.engine.rules.reviewed_plan import new_plan_fix
-from nyl.engine.rules.rollback_holds import rollback_hold, still_held_warning
-from nyl.engine.rules.run_options import RunOptions, with_run_options
+from nyl.engine.rules.advice.run_options import RunOptions, with_run_options
+from nyl.engine.rules.commits.ancestry import with_invalid_tip_fix
+from nyl.engine.rules.executions.forward_only import forward_only_commit
+from nyl.engine.rules.executions.rollback_holds import rollback_hold, still_held_warning
+from nyl.engine.rules.plans.reviewed_plan import new_plan_fix
+from nyl.engine.rules.recovery.conditions import former_incarnation_warnings, with_rollback_fix
+from nyl.engine.rules.resources.attempts import has_attempt
+from nyl.engine.rules.rollbacks.kept_versions import keeping_version
+from nyl.engine.rules.rollbacks.pause_messages import pause_warning, resume_step, resumed_warning, source_step
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
 from nyl.engine.run.finished_run import FinishedRun
 from nyl.engine.run.standing_warnings import standing_warnings

@@ -19,7 +19,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.execution.agenda import RunOutcome
+from nyl.engine.execution.scheduling.agenda import RunOutcome
 from nyl.state.leasing.saved_runs import SavedCopy
 from nyl.state.leasing.session import Session
 

@@ -13,14 +13,14 @@ These functions expect a ledger that already has the changes of `unexecuted_chan
 
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
-from nyl.engine.execution.unit_reports import held_unit
+from nyl.engine.execution.reports.unit_reports import held_unit
 from nyl.engine.model.stops import Cause
-from nyl.engine.prepare.promotions import applied_sequence, restores_promoted_commit
-from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.deployment import needs_write, settle, undeployed_units
-from nyl.engine.rules.former_units import as_released, former_units, without_recorded
-from nyl.engine.rules.holds import with_pending
-from nyl.engine.rules.overtaking import runs_held_version
+from nyl.engine.prepare.environments.promotions import applied_sequence, restores_promoted_commit
+from nyl.engine.rules.executions.decision import DecisionStatus
+from nyl.engine.rules.executions.holds import with_pending
+from nyl.engine.rules.promotions.overtaking import runs_held_version
+from nyl.engine.rules.removal.former_units import as_released, former_units, without_recorded
+from nyl.engine.rules.runs.deployment import needs_write, settle, undeployed_units
 from nyl.engine.run.finished_run import FinishedRun
 from nyl.engine.run.pauses import is_deployed
 from nyl.engine.run.unexecuted_changes import held_declaration

@@ -16,23 +16,23 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
-from nyl.engine.execution.agenda import RunOutcome
-from nyl.engine.execution.attestation_reports import AttestationReports
-from nyl.engine.execution.records import RunFacts
-from nyl.engine.execution.run_rows import RunEnd, reconcile_row, unit_order, why_not_started
-from nyl.engine.execution.suspects import with_suspects
+from nyl.engine.execution.reports.attestation_reports import AttestationReports
+from nyl.engine.execution.reports.run_rows import RunEnd, reconcile_row, unit_order, why_not_started
+from nyl.engine.execution.reports.suspects import with_suspects
+from nyl.engine.execution.scheduling.agenda import RunOutcome
+from nyl.engine.execution.scheduling.records import RunFacts
 from nyl.engine.model.results import Leaving, Result, UnitReport
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.removal.deletions import Deletions
-from nyl.engine.removal.leaving_reports import find_leaving, recorded_before
-from nyl.engine.removal.teardown_reports import dead_run_rows, run_rows
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.removal.reports.leaving_reports import find_leaving, recorded_before
+from nyl.engine.removal.reports.teardown_reports import dead_run_rows, run_rows
+from nyl.engine.removal.teardowns.deletions import Deletions
 from nyl.engine.resolution.resolutions import Resolution
-from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.declarations import RecordedDrivers
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.ledger_changes import consumed_refs
-from nyl.engine.rules.lifecycle import Kind
-from nyl.engine.rules.run_options import RunOptions
+from nyl.engine.rules.advice.run_options import RunOptions
+from nyl.engine.rules.executions.decision import DecisionStatus
+from nyl.engine.rules.removal.declarations import RecordedDrivers
+from nyl.engine.rules.removal.lifecycle import Kind
+from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.rules.runs.ledger_changes import consumed_refs
 from nyl.engine.run.pauses import PauseChange
 from nyl.state.model.snapshot import Consumption
 

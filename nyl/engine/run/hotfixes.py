@@ -11,13 +11,13 @@ from collections.abc import Mapping, Set
 
 from msgspec import Struct
 
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.resolution.hotfix_comparison import HotfixComparison
 from nyl.engine.resolution.positions import SourceAncestry
-from nyl.engine.rules.attempts import has_attempt, may_exist
-from nyl.engine.rules.hotfixes import LostHotfix, UnitOutcomes, lost_hotfixes
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.resources.attempts import has_attempt, may_exist
+from nyl.engine.rules.rollbacks.hotfixes import LostHotfix, UnitOutcomes, lost_hotfixes
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit, SourceOverride
 from nyl.state.model.renaming import former_names
 

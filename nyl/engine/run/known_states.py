@@ -4,9 +4,9 @@ Suppose that this clone has recorded `db` with the Terraform state "lineage 4f2a
 serial 6, a colleague may have deployed since the clone's last pull, and the plan could undo that deployment.
 """
 
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.attempts import applied_states
-from nyl.engine.rules.ledger import Ledger
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.resources.attempts import applied_states
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.git.history import is_known_ancestor
 from nyl.git.worktree.snapshots import base_or_commit
 

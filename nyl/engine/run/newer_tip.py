@@ -31,23 +31,23 @@ from itertools import pairwise
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.prepare.branch_history import BranchHistory
-from nyl.engine.prepare.environment import PreparedEnvironment, prepare_environment, render_environment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.slot_pool import SlotPool
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.unit_versions import UnitVersions
-from nyl.engine.removal.removals import Removals
+from nyl.engine.prepare.environments.environment import PreparedEnvironment, prepare_environment, render_environment
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.history.unit_versions import UnitVersions
+from nyl.engine.prepare.repository.branch_history import BranchHistory
+from nyl.engine.prepare.repository.sources import Source
+from nyl.engine.prepare.units.slot_pool import SlotPool
+from nyl.engine.removal.teardowns.removals import Removals
 from nyl.engine.resolution.branch_tips import newer_tip
 from nyl.engine.resolution.resolver import Resolver
-from nyl.engine.rules import ancestry
-from nyl.engine.rules.ancestry import Execution, PendingWork, TipUnits, UnitVersion
-from nyl.engine.rules.approvals import is_stricter
-from nyl.engine.rules.attempts import last_success
-from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import Kind, is_requested_or_started
-from nyl.engine.rules.limits import RunLimits
+from nyl.engine.rules.commits import ancestry
+from nyl.engine.rules.commits.ancestry import Execution, PendingWork, TipUnits, UnitVersion
+from nyl.engine.rules.executions.decision import DecisionStatus
+from nyl.engine.rules.plans.approvals import is_stricter
+from nyl.engine.rules.plans.limits import RunLimits
+from nyl.engine.rules.removal.lifecycle import Kind, is_requested_or_started
+from nyl.engine.rules.resources.attempts import last_success
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs, recorded_values
 from nyl.project.units import DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit
@@ -233,7 +233,7 @@ class NewerTip:
             return TipUnits({})
         prepared = tip.prepared
         workspace = self._invocation.workspace
-        from nyl.engine.removal.removal_evidence import deletion_policies
+        from nyl.engine.removal.evidence.removal_evidence import deletion_policies
 
         # A later commit may have set `deletionPolicy: Retain` before another removed the unit again.
         absent = [document for document in teardowns if document.unit.name not in prepared.units]
@@ -389,7 +389,7 @@ class NewerTip:
         for before, after in pairwise(oldest_first):
             if self._may_change(name, before, after):
                 undeployed_edits.append((version_at(before), version_at(after)))
-        from nyl.engine.rules.reverted_lines import Changes, reverted_lines
+        from nyl.engine.rules.commits.reverted_lines import Changes, reverted_lines
 
         changes = Changes(
             deployed=version_at(oldest_first[0]),

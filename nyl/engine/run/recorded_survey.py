@@ -22,15 +22,15 @@ from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
 from nyl.core.pointers import get
 from nyl.core.structs import replace
-from nyl.engine.execution.fingerprints import KeyInputs
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.spec_hooks import CompletionOf
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.execution.drivers.fingerprints import KeyInputs
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.units.spec_hooks import CompletionOf
+from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.resolution.dead_runs import importable_runs
-from nyl.engine.rules.dead_run_entries import sort_runs
-from nyl.engine.rules.execution_key import execution_key
+from nyl.engine.rules.keys.execution_key import execution_key
+from nyl.engine.rules.recovery.dead_run_entries import sort_runs
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.state.model.snapshot import StateSnapshot

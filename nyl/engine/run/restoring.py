@@ -17,9 +17,9 @@ from functools import partial
 
 from nyl.core.structs import replace
 from nyl.engine.model.unit_graph import reachable
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.rules.rollback_holds import has_restored_version
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.rules.executions.rollback_holds import has_restored_version
 from nyl.engine.run.resolving import read_rotations
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.snapshot import StateSnapshot
@@ -60,7 +60,7 @@ def _at_versions(
     restored: Collection[str],
 ) -> PreparedEnvironment:
     """Give the `restored` units, and the `selected` ones with their producers, their `recorded` versions."""
-    from nyl.engine.prepare.restored_units import with_recorded_versions
+    from nyl.engine.prepare.environments.restored_units import with_recorded_versions
 
     documents = {name: each for name, each in recorded.items() if each.execution_key}
 

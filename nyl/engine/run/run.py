@@ -24,19 +24,19 @@ from nyl.core.clock import Clock, Instant
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine
 from nyl.core.structs import replace
-from nyl.engine.execution.agenda import Agenda, RunOutcome
-from nyl.engine.execution.executor import UnitExecutor, open_executor
-from nyl.engine.execution.records import RunFacts
-from nyl.engine.execution.scheduler import Scheduler
+from nyl.engine.execution.drivers.executor import UnitExecutor, open_executor
+from nyl.engine.execution.scheduling.agenda import Agenda, RunOutcome
+from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.execution.scheduling.scheduler import Scheduler
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport, UnitReport
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.prepare.runners import runner_name
-from nyl.engine.removal.teardown_record import TeardownRecord
-from nyl.engine.rules.holds import DeclaredKinds, ensure_held
-from nyl.engine.rules.lifecycle import Kind
-from nyl.engine.rules.teardown import TeardownStatus
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.prepare.history.recorded_units import RecordedUnits
+from nyl.engine.prepare.repository.runners import runner_name
+from nyl.engine.removal.teardowns.record import TeardownRecord
+from nyl.engine.rules.executions.holds import DeclaredKinds, ensure_held
+from nyl.engine.rules.removal.lifecycle import Kind
+from nyl.engine.rules.removal.teardown import TeardownStatus
 from nyl.engine.run.commit_messages import RunDescription, headline, summary, trailers
 from nyl.engine.run.early_end import end_early, state_edited_error
 from nyl.engine.run.transaction import Transaction, decide_and_write
@@ -306,7 +306,7 @@ def _late_holds_transition(
 def _with_policy_results(transition: Transition, executor: UnitExecutor) -> Transition:
     if not any(executor.policy_results.values()):
         return transition
-    from nyl.engine.rules.policies import policy_summary
+    from nyl.engine.rules.plans.policies import policy_summary
 
     return replace(transition, summary={**transition.summary, "policies": policy_summary(executor.policy_results)})
 

@@ -6,14 +6,14 @@
 from collections.abc import Iterable, Mapping
 
 from nyl.core.diagnostics import Diagnostic
-from nyl.engine.execution.attestation_reports import AttestationReports
-from nyl.engine.execution.moved_repository import moved_repository_warnings
-from nyl.engine.execution.record_changes import step_warnings
+from nyl.engine.execution.reports.attestation_reports import AttestationReports
+from nyl.engine.execution.reports.moved_repository import moved_repository_warnings
+from nyl.engine.execution.scheduling.record_changes import step_warnings
 from nyl.engine.model.results import UnitReport
-from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.resolution.resolutions import Resolution
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.run_options import RunOptions, with_run_options
+from nyl.engine.rules.advice.run_options import RunOptions, with_run_options
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.config import unrendered_default_warnings
 
 _NO_OPTIONS = RunOptions()

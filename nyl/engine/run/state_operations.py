@@ -17,11 +17,11 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import CommandLine
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.prepare.environment_lookup import state_of
-from nyl.engine.prepare.runners import runner_name
-from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.rules.approvers import Approver, approved_entry
-from nyl.engine.rules.repeat_commands import continuing_command, finish_rollback_command
+from nyl.engine.prepare.repository.runners import runner_name
+from nyl.engine.prepare.repository.workspace import Workspace, commit_identity
+from nyl.engine.prepare.states.environment_lookup import state_of
+from nyl.engine.rules.advice.repeat_commands import continuing_command, finish_rollback_command
+from nyl.engine.rules.plans.approvers import Approver, approved_entry
 from nyl.engine.run.commit_messages import format_headline
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.git.config import Identity

@@ -3,10 +3,10 @@
 from collections.abc import Mapping, Sequence
 
 from nyl.core.clock import Instant
-from nyl.engine.execution.records import RunFacts, new_artifacts
+from nyl.engine.execution.scheduling.records import RunFacts, new_artifacts
 from nyl.engine.model.results import UnitReport
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.ledger_changes import consumed_refs, written_documents
+from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.rules.runs.ledger_changes import consumed_refs, written_documents
 from nyl.engine.run.commit_messages import RunDescription, headline, trailers
 from nyl.state.model.commit_message import INTERRUPTED_AT
 from nyl.state.model.lease import needs_import

@@ -6,12 +6,12 @@ but its stored document must get the new policy. A hold that arrived during the 
 The functions return a copy of the finished run, whose ledger also has these changes.
 """
 
-from nyl.engine.execution.record_changes import fetch_step_files, needs_new_document
-from nyl.engine.execution.records import desired_document, with_secret_ranges
-from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
-from nyl.engine.rules.ledger import Edits, Ledger
-from nyl.engine.rules.lifecycle import mark_active
+from nyl.engine.execution.scheduling.record_changes import fetch_step_files, needs_new_document
+from nyl.engine.execution.scheduling.records import desired_document, with_secret_ranges
+from nyl.engine.rules.executions.decision import DecisionStatus
+from nyl.engine.rules.executions.holds import DeclaredKinds, HeldDeclaration, with_pending
+from nyl.engine.rules.removal.lifecycle import mark_active
+from nyl.engine.rules.runs.ledger import Edits, Ledger
 from nyl.engine.run.finished_run import FinishedRun
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 

@@ -4,14 +4,14 @@ from collections.abc import Mapping
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.execution.approvals import check_approvable, check_leaving
+from nyl.engine.execution.scheduling.approvals import check_approvable, check_leaving
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.model.selectors import check_unit_names, units_by_environment
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.invocation import Invocation
-from nyl.engine.rules.approvals import Approvals
-from nyl.engine.rules.declarations import RecordedDrivers
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.invocation import Invocation
+from nyl.engine.rules.plans.approvals import Approvals
+from nyl.engine.rules.removal.declarations import RecordedDrivers
 from nyl.engine.run.survey import survey_environment
 from nyl.state.model.documents import DesiredUnit
 

@@ -10,13 +10,13 @@ from collections.abc import Collection
 from nyl.core.structs import replace
 from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import ProducerWait
-from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
+from nyl.engine.prepare.units.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.resolution.producers import Unavailable
-from nyl.engine.rules.decision import rotation_reason
-from nyl.engine.rules.execution_key import rerun_dependencies
-from nyl.engine.rules.input_changes import changed_inputs
-from nyl.engine.rules.retests import RetestMethod, has_own_result, retest_method
-from nyl.engine.rules.variable_hashes import variables_reason
+from nyl.engine.rules.executions.decision import rotation_reason
+from nyl.engine.rules.executions.retests import RetestMethod, has_own_result, retest_method
+from nyl.engine.rules.keys.execution_key import rerun_dependencies
+from nyl.engine.rules.keys.input_changes import changed_inputs
+from nyl.engine.rules.keys.variable_hashes import variables_reason
 from nyl.engine.run.survey import Survey
 from nyl.project.units import UnitAddress
 

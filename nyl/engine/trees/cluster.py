@@ -6,7 +6,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.text import suggest
 from nyl.engine.model.results import Report, ReportKind
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.direct.discovery import read_capabilities
 from nyl.kubernetes.direct.kubectl import Kubectl

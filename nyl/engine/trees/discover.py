@@ -15,9 +15,9 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
-from nyl.engine.prepare.publications import open_carry_files, worktree_session
-from nyl.engine.prepare.validation import kubernetes_errors
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.validation import kubernetes_errors
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.trees.publications import open_carry_files, worktree_session
 from nyl.engine.trees.conversion_warnings import application_warnings, project_warnings
 from nyl.kubernetes.adoption.conversion import convert
 from nyl.kubernetes.adoption.drafts import ReviewNote

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from nyl.core.diagnostics import NylError, Problems
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.trees.commands import target_trees
 from nyl.engine.trees.requests import TreeRequest
 from nyl.git.config import shared_url

@@ -8,9 +8,9 @@ from nyl.core.cache import Cache
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Problems
 from nyl.core.structs import replace
-from nyl.engine.prepare.preview_templates import sample_names, sample_preview
-from nyl.engine.prepare.publications import commit_session, open_carry_files, open_publication, worktree_session
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.preview_templates import sample_names, sample_preview
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.trees.publications import commit_session, open_carry_files, open_publication, worktree_session
 from nyl.kubernetes.declared.cluster_routes import routed_targets
 from nyl.kubernetes.declared.declarations import collect_declarations
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession

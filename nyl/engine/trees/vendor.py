@@ -16,8 +16,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems
 from nyl.core.structs import replace
 from nyl.engine.model.results import Report, ReportKind
-from nyl.engine.prepare.publications import open_carry_files, open_publication, worktree_session
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.trees.publications import open_carry_files, open_publication, worktree_session
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession, open_download_cache
 from nyl.kubernetes.model.resources import Publication
 from nyl.kubernetes.publication.branch import PublishedFolder

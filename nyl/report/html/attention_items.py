@@ -35,9 +35,9 @@ from nyl.engine.model.results import (
     UnitState,
 )
 from nyl.engine.model.stops import END_EXCLUSION, Cause
-from nyl.engine.rules.attestation_advice import driver_retest_commands
-from nyl.engine.rules.cautions import lacks_caution
-from nyl.engine.rules.rollback_holds import describe_rollback_hold, rollback_hold_fix
+from nyl.engine.rules.advice.attestations import driver_retest_commands
+from nyl.engine.rules.executions.rollback_holds import describe_rollback_hold, rollback_hold_fix
+from nyl.engine.rules.rollbacks.cautions import lacks_caution
 from nyl.report.facts import SHORT_ID_LENGTH, pending_state, person
 from nyl.report.html.tones import Tone, diagnostic_status, tone_of
 from nyl.report.notes import Medium, row_notes

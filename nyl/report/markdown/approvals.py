@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from nyl.core.sentences import command
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause
-from nyl.engine.rules.next_steps import approval_argument
+from nyl.engine.rules.advice.next_steps import approval_argument
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.escape import code, fence, linked, prose
 from nyl.report.markdown.grouping import code_list, environments_of

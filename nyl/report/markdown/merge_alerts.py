@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from nyl.core.text import counted, enumerated
 from nyl.engine.model.results import Action, UnitReport
-from nyl.engine.rules.lost_resources import data_losses, unlisted_losses
+from nyl.engine.rules.plans.lost_resources import data_losses, unlisted_losses
 from nyl.report.markdown.alarms import AlarmKind, alarm_kinds
 from nyl.report.markdown.approvals import needs_approval
 from nyl.report.markdown.budget import Block, Part, Rank

@@ -25,8 +25,8 @@ from msgspec import Struct
 from nyl.core.canonical import digest
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, PendingDestructions, Report, UnitReport
-from nyl.engine.rules.comment_approvals import Change, PlanComment, changes_in
-from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.engine.rules.plans.comment_approvals import Change, PlanComment, changes_in
+from nyl.engine.rules.plans.reviewed_plan import ShownUnit
 from nyl.report.markdown.plan_record import read_record, with_record
 from nyl.report.markdown.records import decode_record, encode_record, last_line
 from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues

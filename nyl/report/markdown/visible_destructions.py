@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from nyl.engine.model.results import UnitReport
-from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.engine.rules.plans.reviewed_plan import ShownUnit
 from nyl.report.markdown.budget import VisibleBlock
 from nyl.report.markdown.grouping import SharedUnit
 from nyl.report.markdown.plan_sections import SectionedPlan

@@ -35,7 +35,7 @@ from nyl.core.sentences import REASON, CommandLine, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Incident
-from nyl.engine.rules.next_steps import DIGEST, ROLLBACK_REASON
+from nyl.engine.rules.advice.next_steps import DIGEST, ROLLBACK_REASON
 from nyl.report.approved_stops import ApprovedStops
 from nyl.report.markdown.escape import code, linked
 from nyl.report.markdown.run_details import MarkdownContext

@@ -29,7 +29,9 @@ def main() -> int:
     mutants = _matching(patterns)
     for pattern in patterns:
         if not any(fnmatchcase(mutant.name, pattern) for mutant in mutants):
-            parser.error(f"{pattern!r} matches no mutant. A name is MODULE:FUNCTION:LINE, as in 'rules/teardown:*'")
+            parser.error(
+                f"{pattern!r} matches no mutant. A name is MODULE:FUNCTION:LINE, as in 'rules/removal/teardown:*'"
+            )
     if options.sample:
         chosen = set(random.Random(options.seed).sample(mutants, min(options.sample, len(mutants))))
         mutants = [mutant for mutant in mutants if mutant in chosen]
@@ -104,7 +106,12 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="scripts/soak mutate", description=description)
     add = parser.add_argument
     add("paths", nargs="*", metavar="PATH", help="run only these tests (default: the quick suite)")
-    add("--only", action="append", metavar="PATTERN", help="only the mutants that match, such as 'rules/teardown:*'")
+    add(
+        "--only",
+        action="append",
+        metavar="PATTERN",
+        help="only the mutants that match, such as 'rules/removal/teardown:*'",
+    )
     add("--sample", type=int, metavar="N", help="only N of the mutants, chosen by the seed")
     add("--seed", type=int, default=1, help="what decides the sample (default: 1)")
     add("--seconds", type=float, default=2.0, help="how long to test each mutant in this run (default: 2)")

@@ -7,7 +7,7 @@ from nyl.action.operations import rollback_rules as rules
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.requests import PromotionChoice
-from nyl.engine.rules.rollback_choice import RollbackSpec
+from nyl.engine.rules.rollbacks.choice import RollbackSpec
 
 PROMOTION = PromotionChoice("images", state_revision="abc")
 ROLLBACK = RollbackSpec("prod", "bad", 2, "good", source="good", units=("app",), promotion=PROMOTION)

@@ -13,7 +13,7 @@ from nyl.action.operations import revisions, rollbacks
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
-from nyl.engine.rules.rollback_choice import RollbackChoice, RollbackSpec
+from nyl.engine.rules.rollbacks.choice import RollbackChoice, RollbackSpec
 from nyl.report.documents import json_text, report_document
 from tests.engine.projects import refusal
 

@@ -9,7 +9,7 @@ from nyl.action.pipelines.pipeline_rules import PipelineProgress, Stall, StallCa
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.requests import SourceChoice
-from nyl.engine.rules.stages import unrecorded_commit_fix
+from nyl.engine.rules.promotions.stages import unrecorded_commit_fix
 from nyl.github.deployments import JobStatus
 from tests.engine.projects import initialised, reconciled, workspace
 from tests.support.actions.events import merge_group

@@ -4,7 +4,7 @@ from nyl.action.inputs import ActionInputs, Command
 from nyl.action.results.comments import objections_alert, with_objections
 from nyl.action.results.outcomes import StepReport
 from nyl.core.exits import Exit
-from nyl.engine.rules.comment_approvals import Objection
+from nyl.engine.rules.plans.comment_approvals import Objection
 from nyl.report.report_files import WrittenReport
 
 

@@ -7,11 +7,11 @@ import pytest
 
 from nyl.cli.action import loss_review
 from nyl.engine.model.stops import Cause
-from nyl.engine.rules.comment_approvals import CommentApproval, Objection
-from nyl.engine.rules.permissions import SeenPlan
-from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.engine.rules.plans.comment_approvals import CommentApproval, Objection
+from nyl.engine.rules.plans.permissions import SeenPlan
+from nyl.engine.rules.plans.reviewed_plan import ShownUnit
 from tests.cli.action.test_review import DIGEST, approval, step
-from tests.engine.rules.test_confirmations import DELETION, stopped
+from tests.engine.rules.plans.test_confirmations import DELETION, stopped
 
 PROCESS = SimpleNamespace(environ={})
 

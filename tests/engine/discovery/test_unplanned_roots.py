@@ -7,7 +7,7 @@ import pytest
 from nyl.core.clock import SystemClock
 from nyl.engine.discovery.changed_files import ChangedFiles
 from nyl.engine.discovery.unplanned_roots import deleted_root_warnings, unplanned_root_warnings
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from tests.support.worlds import terragrunt
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import resource

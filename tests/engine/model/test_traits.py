@@ -8,9 +8,9 @@ import pytest
 import nyl.engine
 from nyl.core.structs import replace
 from nyl.engine.model.traits import DriverTraits, traits_of
-from nyl.engine.rules.attempts import is_unproven
-from nyl.engine.rules.claim_continuity import continuity_error
-from nyl.engine.rules.claims import Claimant
+from nyl.engine.rules.resources.attempts import is_unproven
+from nyl.engine.rules.resources.claim_continuity import continuity_error
+from nyl.engine.rules.resources.claims import Claimant
 from nyl.project.resources import UNITS
 from nyl.units.claims import ABSENT
 from nyl.units.registry import DriverRegistry

@@ -9,7 +9,7 @@ from nyl.engine.model.requests import PlanRequest, Selection
 from nyl.engine.model.results import Action
 from nyl.engine.planning.base_work import with_base_work
 from nyl.engine.planning.planner import plan
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.sops import encrypt, set_secret

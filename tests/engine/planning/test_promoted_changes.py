@@ -9,7 +9,7 @@ from nyl.core.exits import Exit
 from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
 from nyl.engine.model.results import EnvironmentReport, Report
 from nyl.engine.planning.pull_request_plans import _concerns_pull_request, compare_with_base, plan_pull_request
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from tests.engine.rules.tables import table
 from tests.support.worlds import pipeline
 from tests.support.worlds.declarations import from_unit

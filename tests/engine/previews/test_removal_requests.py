@@ -2,7 +2,7 @@
 
 from nyl.core.structs import replace
 from nyl.engine.previews.removal import document_to_remove, with_removal_request
-from nyl.engine.rules.attempts import attempts_of, with_attempts, with_teardown_copy
+from nyl.engine.rules.resources.attempts import attempts_of, with_attempts, with_teardown_copy
 from nyl.state.model.documents import DeletionIntent, DeletionReason, LifecycleState
 from tests.engine.builders import KEY, OTHER_KEY, desired, failed, observed, receipt
 from tests.engine.rules.tables import REQUEST, STARTED, deleting, table, with_spec

@@ -16,8 +16,8 @@ from nyl.engine.promotion.search import PromoteRequest, Search
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledVersions
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
-from nyl.engine.rules.deployment import settle
-from nyl.engine.rules.versions import goes_back
+from nyl.engine.rules.promotions.versions import goes_back
+from nyl.engine.rules.runs.deployment import settle
 from nyl.project.resources import EvidenceLevel, PromotionPath
 from nyl.state.model import commit_message as trailer
 from nyl.state.model.attestations import (

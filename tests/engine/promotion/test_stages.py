@@ -6,7 +6,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.promotion.stages import Stages
-from nyl.engine.rules.versions import FailedAttestation, RolledBack, UnreadableStage, Version
+from nyl.engine.rules.promotions.versions import FailedAttestation, RolledBack, UnreadableStage, Version
 from nyl.state.model.documents import InputFile, InputRecord
 from tests.engine.projects import workspace
 from tests.engine.promotion.histories import History, Pipeline, hour, unit

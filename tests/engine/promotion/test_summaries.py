@@ -10,7 +10,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.promotion.timeline import Timeline
-from nyl.engine.rules.versions import RolledBack, Version, goes_back, records_of
+from nyl.engine.rules.promotions.versions import RolledBack, Version, goes_back, records_of
 from nyl.project.resources import ValueSelector
 from nyl.state.model.commit_message import SOURCE_COMMIT
 from nyl.state.model.paths import FileRole

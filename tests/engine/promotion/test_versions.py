@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from nyl.core.clock import Instant
-from nyl.engine.rules.standing_failures import CommitResult, standing_failure
-from nyl.engine.rules.versions import (
+from nyl.engine.rules.promotions.standing_failures import CommitResult, standing_failure
+from nyl.engine.rules.promotions.versions import (
     FailedAttestation,
     RolledBack,
     UnreadableStage,

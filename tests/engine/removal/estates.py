@@ -4,14 +4,14 @@ from collections.abc import Iterable
 from typing import Any
 
 from nyl.core.structs import replace
-from nyl.engine.execution.records import RunFacts
-from nyl.engine.removal.removals import Removals
-from nyl.engine.removal.teardown_agenda import TeardownAgenda
-from nyl.engine.removal.teardown_requests import decide_requests
-from nyl.engine.removal.teardowns import Teardowns
-from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.requested_teardowns import TeardownOptions
-from nyl.engine.rules.teardown import TeardownPermissions
+from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.removal.teardowns.agenda import TeardownAgenda
+from nyl.engine.removal.teardowns.removals import Removals
+from nyl.engine.removal.teardowns.requests import decide_requests
+from nyl.engine.removal.teardowns.teardowns import Teardowns
+from nyl.engine.rules.removal.requested_teardowns import TeardownOptions
+from nyl.engine.rules.removal.teardown import TeardownPermissions
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import RenderedUnit
 from nyl.units.outcomes import Removed
 from tests.engine.builders import RUN, Estate, S, mark_leaving, unit

@@ -6,12 +6,12 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from nyl.core.structs import replace
-from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironment
-from nyl.engine.prepare.inputs import UnitInputs
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import Source, watch_sources
-from nyl.engine.prepare.states import States
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.environment import PreparedEnvironment, RenderedEnvironment
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.sources import Source, watch_sources
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.states import States
+from nyl.engine.prepare.units.inputs import UnitInputs
 from nyl.engine.resolution.branch_tips import newer_tip
 from nyl.engine.resolution.source_checks import check_source
 from nyl.git.commits import CommitSpec, CommitWriter

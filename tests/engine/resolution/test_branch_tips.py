@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.engine.prepare.sources import Source
+from nyl.engine.prepare.repository.sources import Source
 from tests.engine.resolution.jobs import Job, worktree_source
 from tests.engine.rules.tables import table
 

@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.prepare.sources import Source
+from nyl.engine.prepare.repository.sources import Source
 from nyl.engine.resolution.hotfix_warnings import _describe_loss
 from nyl.state.model.documents import InputFile, InputRecord
 from tests.engine.builders import S, desired, unit

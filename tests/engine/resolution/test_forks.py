@@ -2,9 +2,9 @@
 
 import pytest
 
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.states import States
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.sources import Source
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.states import States
 from nyl.engine.resolution.forks import Forks
 from nyl.state.model.documents import FormerUnit
 from tests.engine.builders import Estate, StillClock, desired, environment, identity, snapshot

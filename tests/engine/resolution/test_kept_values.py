@@ -1,7 +1,7 @@
 """The warning for a commit whose build only a promotion can deliver. Its advice is followed in `test_hotfixes.py`."""
 
 from nyl.engine.model.requests import Selection, SourceChoice
-from nyl.engine.prepare.invocation import open_invocation
+from nyl.engine.prepare.environments.invocation import open_invocation
 from nyl.engine.resolution.kept_values import kept_value_warnings
 from tests.engine.projects import workspace
 from tests.engine.rules.tables import table

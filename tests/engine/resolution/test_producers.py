@@ -10,7 +10,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.references import Reference
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.resolution.producers import ProducerReceipt, Unavailable, recorded_producer_receipt
-from nyl.engine.rules.lifecycle import mark_deleting, mark_in_progress
+from nyl.engine.rules.removal.lifecycle import mark_deleting, mark_in_progress
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import DeletionReason, DesiredUnit, LifecycleState, ObservedUnit, UnitIdentity
 from tests.engine.builders import (

@@ -8,8 +8,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.resolution.producers import ProducerReceipt
-from nyl.engine.rules.ledger import Edits
-from nyl.engine.rules.permissions import Consent
+from nyl.engine.rules.plans.permissions import Consent
+from nyl.engine.rules.runs.ledger import Edits
 from nyl.project.units import UnitAddress
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import InputRecord, LifecycleState

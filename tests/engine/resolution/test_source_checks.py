@@ -9,11 +9,11 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.prepare.sources import Source
+from nyl.engine.prepare.repository.sources import Source
 from nyl.engine.resolution.rollback_check import _ROLLBACK_RULES, Follows, Rollback
 from nyl.engine.resolution.source_checks import _would_change_nothing
 from nyl.engine.resolution.source_comparison import DeployedAncestry
-from nyl.engine.rules.ledger_changes import imported_record
+from nyl.engine.rules.runs.ledger_changes import imported_record
 from nyl.engine.run.known_states import _clone_contains
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
 from nyl.units.commands.driver import CommandDriver

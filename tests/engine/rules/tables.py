@@ -7,8 +7,8 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.stops import Cause
-from nyl.engine.rules.permissions import LossGuard
-from nyl.engine.rules.volumes import VolumeGuard
+from nyl.engine.rules.plans.permissions import LossGuard
+from nyl.engine.rules.plans.volumes import VolumeGuard
 from nyl.state.model.documents import (
     Deletion,
     DeletionIntent,

@@ -7,13 +7,13 @@ from typing import Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.execution.records import RunFacts
+from nyl.engine.execution.scheduling.records import RunFacts
 from nyl.engine.model.requests import Selection, SourceChoice
-from nyl.engine.prepare.invocation import open_invocation
-from nyl.engine.prepare.promotions import Promotions
-from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.limits import RunLimits
-from nyl.engine.rules.run_rules import RunRules
+from nyl.engine.prepare.environments.invocation import open_invocation
+from nyl.engine.prepare.environments.promotions import Promotions
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.executions.run_rules import RunRules
+from nyl.engine.rules.plans.limits import RunLimits
 from nyl.engine.run.newer_tip import NewerTip, check_tip
 from nyl.engine.run.own_inputs import own_inputs
 from tests.engine.builders import DESIRED, RUN, Estate, S, mark_leaving

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 from unittest.mock import Mock, patch
 
 from nyl.core.structs import replace
-from nyl.engine.prepare.sources import Source
-from nyl.engine.rules.hotfix_edits import EditOutcome
+from nyl.engine.prepare.repository.sources import Source
+from nyl.engine.rules.rollbacks.hotfix_edits import EditOutcome
 from nyl.engine.run.hotfixes import Hotfixes, find_hotfixes
 from nyl.state.model.documents import Attempts, EnvironmentRecord, SourceOverride
 from tests.engine.builders import desired, environment, observed, receipt

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.rules.run_rules import RunRules
+from nyl.engine.rules.executions.run_rules import RunRules
 from nyl.state.model.documents import LifecycleState
 from tests.engine.builders import BREAKS_FOR_NOW, KEY, S
 from tests.engine.rules.tables import REQUESTED, table

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from nyl.engine.model.requests import Selection, SourceChoice
-from nyl.engine.prepare.invocation import open_invocation
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.invocation import open_invocation
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.resolution.branch_tips import newer_tip
 from nyl.engine.resolution.source_checks import check_source
 from tests.git.building import PatientClock

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.prepare.promotions import Promotions
-from nyl.engine.rules.ancestry import UnitVersion
+from nyl.engine.prepare.environments.promotions import Promotions
+from nyl.engine.rules.commits.ancestry import UnitVersion
 from nyl.engine.run.own_inputs import own_inputs, recorded_values, unit_version
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputFile, InputRecord

@@ -10,7 +10,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit, worst
 from nyl.core.sentences import command
-from nyl.engine.execution.agenda import RunOutcome
+from nyl.engine.execution.scheduling.agenda import RunOutcome
 from nyl.engine.model.results import Result
 from nyl.engine.run.commit_messages import RunDescription
 from nyl.engine.run.early_end import EarlyEnd

@@ -6,9 +6,9 @@ from contextlib import ExitStack
 import pytest
 
 from nyl.engine.model.requests import Selection, SourceChoice
-from nyl.engine.prepare.invocation import open_invocation
-from nyl.engine.prepare.promotions import Promotions
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.environments.invocation import open_invocation
+from nyl.engine.prepare.environments.promotions import Promotions
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.run.newer_tip import NewerTip
 from nyl.engine.run.own_inputs import own_inputs
 from nyl.state.model.documents import DesiredUnit

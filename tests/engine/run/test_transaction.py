@@ -10,8 +10,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import Result, UnitReport
-from nyl.engine.prepare.environment_lookup import state_of
-from nyl.engine.prepare.workspace import commit_identity
+from nyl.engine.prepare.repository.workspace import commit_identity
+from nyl.engine.prepare.states.environment_lookup import state_of
 from nyl.engine.run.commit_messages import RunDescription, headline, summary, trailers, unit_entry
 from nyl.engine.run.transaction import ATTEMPTS, Transaction, decide_and_write
 from nyl.state.storage.push import StateMoved

@@ -11,7 +11,7 @@ from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.engine.model.results import Report
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.trees.vendor import VendorRequest, vendor
 from nyl.git.repository import Repository
 from tests.project.repositories import ENVIRON, commit_all, new_repository

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from nyl.core.clock import SystemClock
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.trees.commands import render_tree
 from nyl.engine.trees.requests import RenderTreeRequest
 from nyl.kubernetes.declared.session import RenderOptions

@@ -3,7 +3,7 @@
 from typing import Any
 
 from nyl.core.clock import Instant
-from nyl.engine.execution.unit_warnings import condition_warnings
+from nyl.engine.execution.reports.unit_warnings import condition_warnings
 from nyl.engine.model.activity import Activity
 from nyl.engine.model.results import EnvironmentReport, PromotionStatus, Report, ReportKind, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, NeededOptions, Stop

@@ -7,7 +7,7 @@ import pytest
 from nyl.cli.shared.local_commands import local_fix
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location
-from nyl.engine.execution.unit_warnings import condition_warnings
+from nyl.engine.execution.reports.unit_warnings import condition_warnings
 from nyl.engine.model.activity import RecentRun
 from nyl.engine.model.results import EnvironmentReport, UnitState
 from nyl.report.html import placement

@@ -27,7 +27,7 @@ from nyl.engine.model.results import (
     ValueChange,
 )
 from nyl.engine.model.unit_graph import Edge, UnitGraph
-from nyl.engine.rules.approvals import MANUAL_APPROVAL
+from nyl.engine.rules.plans.approvals import MANUAL_APPROVAL
 from nyl.project.resources import Enforcement
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
 from nyl.report.markdown.run_details import MarkdownContext

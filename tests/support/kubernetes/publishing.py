@@ -8,8 +8,8 @@ from typing import Any
 
 from nyl.core.clock import Clock
 from nyl.core.structs import replace
-from nyl.engine.prepare.source_projects import SourceProjects
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.trees.source_projects import SourceProjects
 from nyl.kubernetes.model.resources import Publication
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.units import execution

@@ -2,9 +2,9 @@
 
 import pytest
 
-from nyl.engine.rules.ceilings import Ceiling
-from nyl.engine.rules.permissions import Permission
-from nyl.engine.rules.plan_stops import check_change
+from nyl.engine.rules.plans.ceilings import Ceiling
+from nyl.engine.rules.plans.permissions import Permission
+from nyl.engine.rules.plans.stops import check_change
 from nyl.units.outcomes import AwaitingApproval, Failed, Planned, Removed, Succeeded
 from nyl.units.terraform.builds import without_built_values
 from tests.units.building import unit

@@ -7,8 +7,8 @@ The tested OpenTofu lacks that setting, so a wrapper imitates 1.12. It follows `
 import pytest
 
 from nyl.engine.model.stops import Cause
-from nyl.engine.rules.permissions import Permission
-from nyl.engine.rules.plan_stops import check_change
+from nyl.engine.rules.plans.permissions import Permission
+from nyl.engine.rules.plans.stops import check_change
 from nyl.units.outcomes import Planned, Removed
 from nyl.units.terraform.changes import read_plan
 from tests.engine.rules.tables import NO_DESTROY_GUARD

@@ -3,10 +3,10 @@
 import pytest
 
 from nyl.engine.model.stops import Cause
-from nyl.engine.rules.ceilings import Ceiling
-from nyl.engine.rules.permissions import Permission
-from nyl.engine.rules.plan_stops import check_change
-from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.engine.rules.plans.ceilings import Ceiling
+from nyl.engine.rules.plans.permissions import Permission
+from nyl.engine.rules.plans.reviewed_plan import ShownUnit
+from nyl.engine.rules.plans.stops import check_change
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
 from nyl.units.terraform.replacements import keeps_resources, routine_types, with_routine
 from tests.engine.rules.tables import NO_DESTROY_GUARD

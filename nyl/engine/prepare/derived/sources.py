@@ -18,11 +18,11 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.engine.prepare.content import CommitContent, rooted
-from nyl.engine.prepare.source_fields import UnitSources, repository_url
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.units import call_driver_hook, source_analysis
-from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.prepare.repository.content import CommitContent, rooted
+from nyl.engine.prepare.repository.sources import Source
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.units.source_fields import UnitSources, repository_url
+from nyl.engine.prepare.units.units import call_driver_hook, source_analysis
 from nyl.git.objects import ObjectReader
 from nyl.git.project_remote import is_own_url
 from nyl.git.repository import Repository

@@ -1,0 +1,4 @@
+"""`nyl teardown`, which destroys units on request.
+
+Start at `teardown.py`. `conclusion.py` builds its commit and its report.
+"""

@@ -1,0 +1,4 @@
+"""`nyl verify`, which checks deployed units for drift.
+
+Start at `verify.py`.
+"""

@@ -1,0 +1,4 @@
+"""Keep two units from owning the same resource.
+
+Start at `guard.py`.
+"""

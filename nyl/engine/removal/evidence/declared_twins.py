@@ -1,0 +1,132 @@
+"""Find the declared Commands, or *scripts*, that may have taken over the resources of a leaving script.
+
+Suppose that a commit replaces `db` with `database`, and both have `teardown: dropdb shop`. Tearing down `db` would drop
+the database that `database` now uses, so `database` is its *twin*. Any script that shares a claim with `db` is also a
+twin. An equal teardown can be a coincidence, so it counts only if the script or its teardown is new since the last run.
+"""
+
+import posixpath
+from collections.abc import Iterator, Mapping
+from functools import cache
+
+from nyl.core.diagnostics import Problems
+from nyl.engine.model.traits import traits_of
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.removal.evidence.look_alikes import LookAlike
+from nyl.engine.rules.resources.attempts import for_teardown
+from nyl.engine.rules.resources.twins import has_same_teardown, have_claims
+from nyl.engine.rules.runs.ledger import Ledger
+from nyl.project.units import RenderedUnit, UnitAddress
+from nyl.state.model.documents import Data, DesiredUnit
+
+
+class DeclaredTwins:
+    """Searches the declarations of one commit for the twins of the scripts in a ledger."""
+
+    def __init__(self, workspace: Workspace, ledger: Ledger, commit: str) -> None:
+        self._workspace = workspace
+        self._ledger = ledger
+        self._commit = commit
+        self._environment = ledger.snapshot.environment
+        self._recorded = ledger.documents
+        self._declared_units = cache(self._render)
+        self._has_commit = cache(SourceRemote(workspace).has_commit)
+        self.scripts_in = cache(self._scripts)
+
+    def find(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
+        """Yield a leaving script's twins, first in its own environment. `LookAlike` is the type for similar units."""
+        for environment in (self._environment, *self._other_environments()):
+            other_environment = None if environment == self._environment else environment
+            for unit in self.scripts_in(environment).values():
+                if not self._shares_claim_or_teardown(leaving, UnitAddress(unit.name, environment), unit.spec):
+                    continue
+                shares_claim = have_claims(leaving.spec, unit.spec)  # After the check above, their claims must overlap.
+                if (
+                    shares_claim
+                    or self._is_new(unit, environment, leaving)
+                    or self._has_copied_teardown(unit, environment, leaving)
+                ):
+                    yield LookAlike(unit, shares_resources=True, environment=other_environment)
+
+    def _other_environments(self) -> list[str]:
+        """Return the other environments to which a script may have been added since the last run."""
+        # If the last run used this same commit, no script can be new, so avoid rendering the other environments.
+        if self._last_run_commits() == [self._commit]:
+            return []
+        project = self._workspace.partial_project_at(self._commit)
+        return sorted(project.environments.keys() - {self._environment})
+
+    def _shares_claim_or_teardown(self, leaving: DesiredUnit, address: UnitAddress, spec: Data) -> bool:
+        """Return whether two scripts share a claim or, unless both have claims, have the same teardown."""
+        # Suppose that the teardown of `db` reads an output of `net`, and that of `database` one of `lan`. If `net`
+        # is no longer declared, the teardowns count as equal, because `net` may have been renamed to `lan`.
+        still_declared = self._declared_units(self._commit, self._environment).keys()
+        return has_same_teardown(leaving, address, spec, still_declared)
+
+    def _is_new(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
+        """Return whether a possible twin is missing from a source commit of the last run or of a later dead run."""
+        names = {unit.name, *unit.former_names}
+        last_run = self._ledger.snapshot.environment_record
+        commits = self._last_run_commits()
+        if last_run is not None and environment == self._environment:
+            # The state lists the units that the last run selected (`ownership`). Use that list in place of its commit.
+            if names.isdisjoint(last_run.ownership):
+                return True
+            commits = [commit for commit in commits if commit != last_run.source_commit]
+            # If the last run neither selected `db` nor recorded its deletion, a hold or --unit made that run skip `db`.
+            # `database` may have been new in that run, and older nyl releases did not record it as a twin. So also
+            # check the commit that `db` was deployed from.
+            if leaving.unit.name not in last_run.ownership and leaving.deletion is None:
+                commits.append(leaving.source_commit)
+        # If a commit is unavailable, as after a force push, assume that it lacked the unit.
+        return any(
+            not self._has_commit(commit) or names.isdisjoint(self._declared_units(commit, environment))
+            for commit in commits
+        )
+
+    def _has_copied_teardown(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
+        """Return whether a unit whose teardown matches that of `leaving` had a different one in the last run."""
+        # Unrelated scripts often have the same teardown, such as `./down.sh`, in different directories.
+        if _directory(unit.spec) != _directory(leaving.spec):
+            return False
+        address = UnitAddress(unit.name, environment)
+        earlier_specs = self._earlier_specs(unit, environment)
+        return any(not self._shares_claim_or_teardown(leaving, address, spec) for spec in earlier_specs)
+
+    def _earlier_specs(self, unit: RenderedUnit, environment: str) -> Iterator[Data]:
+        """Yield a unit's spec from the ledger if it is deployed there, or else its specs in the `_last_run_commits`."""
+        if environment == self._environment:
+            recorded = self._recorded.get(unit.name)
+            if recorded is not None and recorded.unit.uid is not None:
+                yield for_teardown(recorded, self._ledger.observed_of(unit.name)).spec
+                return
+        for commit in filter(self._has_commit, self._last_run_commits()):
+            units = self._declared_units(commit, environment)
+            for name in (unit.name, *unit.former_names):
+                if name in units:
+                    yield units[name].spec
+
+    def _last_run_commits(self) -> list[str]:
+        """Return the source commits of the last recorded run and of the dead runs since."""
+        commits = []
+        record = self._ledger.snapshot.environment_record
+        if record is not None:
+            commits.append(record.source_commit)
+        commits.extend(dead_run.record.source_commit for dead_run in self._ledger.takeover.runs.values())
+        return list(dict.fromkeys(commits))
+
+    def _scripts(self, environment: str) -> dict[str, RenderedUnit]:
+        units = self._declared_units(self._commit, environment)
+        return {name: unit for name, unit in units.items() if traits_of(unit).tears_down_last_success}
+
+    def _render(self, commit: str, name: str) -> Mapping[str, RenderedUnit]:
+        project = self._workspace.partial_project_at(commit)
+        environment = project.environments.get(name)
+        if environment is None:
+            return {}
+        return project.render_adding(environment, Problems()).units
+
+
+def _directory(spec: Data) -> str:
+    return posixpath.normpath(str(spec.get("workingDir", ".")))

@@ -1,0 +1,190 @@
+"""Decide what a reconcile does with the *leaving* units: those that are in nyl's state, but not in the source commit.
+
+Suppose that `db` is leaving. The commit's author may not want a teardown, so before the run deletes anything,
+`check_removals` searches Git's history, and returns the edits to the desired document of `db`:
+
+| Case | Result |
+| --- | --- |
+| The file of `db` no longer parses, or is encrypted | The run fails |
+| The last declaration of `db` has Retain, even if it was never deployed | `db` gets Retain |
+| The source commit is a rollback, and a later commit gives `db` Retain | `db` gets Retain |
+| The source commit is a rollback, and `db` has `forwardOnly`, as a migration may | `db` is *spared* |
+| The source commit is a rollback, `db` may be a one-off script, and no teardown undoes its work | `db` is spared |
+| The source commit is a hotfix that branched off before `db` was added | `db` is spared |
+| Otherwise | `db` gets the policy of its last declaration |
+
+A spared unit becomes a tombstone, but its deletion policy does not change. The tombstone remembers the *declaring
+commit*, which is the last deployed commit known to declare the unit. Later runs compare their source commit with it.
+
+The *ledger* is the run's copy of nyl's state, and `prepared` is the environment as the source commit declares it.
+"""
+
+from collections.abc import Collection, Mapping
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.structs import replace
+from nyl.engine.model.traits import traits_of
+from nyl.engine.model.unit_graph import reachable
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.repository.sources import as_squashed
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.removal.evidence.checkout_declarations import enabled_in_checkout, retained_in_checkout
+from nyl.engine.resolution.forks import Forks
+from nyl.engine.rules.commits.spared_units import kept_warning
+from nyl.engine.rules.executions.forward_only import forward_only_commit
+from nyl.engine.rules.executions.older_scripts import may_be_migration
+from nyl.engine.rules.removal.declarations import RecordedDrivers, can_change_policy, policy_of, spared_since
+from nyl.engine.rules.removal.lifecycle import is_tombstone, mark_retained
+from nyl.engine.rules.resources.attempts import may_exist, producers_of
+from nyl.engine.rules.runs.ledger import Edits, Ledger
+from nyl.project.units import DeletionPolicy, is_forward_only
+from nyl.state.model.documents import DesiredUnit, LifecycleState
+
+
+class CheckedRemovals(Struct, frozen=True):
+    """What Git's history says about the leaving units."""
+
+    edits: Edits = Edits()
+    """Give them their last declared deletion policies, and make tombstones of the spared ones."""
+    warnings: tuple[Diagnostic, ...] = ()
+    """About the spared units."""
+    rolled_back: frozenset[str] = frozenset()
+    """The units that leave only because of a rollback: the checkout is newer than the source, and enables them."""
+
+
+def check_removals(
+    prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, forks: Forks | None
+) -> CheckedRemovals:
+    """Check the leaving units. Raises NylError if a declaration or the history that decides about one is unreadable.
+
+    `forks` finds out whether the source commit is a hotfix or a rollback. If it is None, no unit is spared.
+    """
+    stored = ledger.documents
+    leaving = _leaving_units(prepared, ledger, forks)
+    if not leaving:
+        return CheckedRemovals()
+    drivers = RecordedDrivers(workspace.recorded_driver)
+    policies = _last_declared_policies(workspace, prepared, ledger, leaving.values())
+    leaving = {name: drivers.with_policy(document, policies[name]) for name, document in leaving.items()}
+    edited = {}
+    warnings = []
+    for name, document in leaving.items():
+        updated = document
+        # A tombstone is in `leaving` only if the source commit has removed it on purpose, so do not spare it again.
+        may_spare = not is_tombstone(stored[name])
+        if may_spare and forks is not None and _should_spare(prepared, ledger, forks, drivers, document, leaving):
+            declaring_commit = _declaring_commit(ledger, document)
+            updated = mark_retained(document, spared_since=declaring_commit)  # makes it a tombstone
+            # Warn only if the unit has a teardown, because otherwise the user has nothing to decide. If a unit of
+            # another kind takes its name, do not warn either, because nyl then releases the tombstone immediately.
+            if drivers.tears_down(document) and name not in prepared.kinds:
+                warnings.append(kept_warning(prepared.name, name, prepared.source.commit, declaring_commit))
+        if updated != stored[name]:
+            edited[name] = updated
+    rolled_back = enabled_in_checkout(workspace, prepared.environment, _committed_source(prepared), leaving.values())
+    return CheckedRemovals(Edits(edited), tuple(warnings), rolled_back)
+
+
+def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks | None) -> dict[str, DesiredUnit]:
+    """Return the leaving units, except those that are held or whose deletion policy is final."""
+    leaving = {}
+    for name, document in ledger.documents.items():
+        is_declared = prepared.kinds.get(name) == (document.unit.api_version, document.unit.kind)
+        if is_declared or ledger.is_held(name):
+            continue
+        # The policy is final once a teardown is requested or has started, and for a tombstone that is not spared.
+        if not can_change_policy(document):
+            continue
+        declaring_commit = spared_since(document)  # None unless an earlier run spared the unit
+        if declaring_commit is None:
+            leaving[name] = document
+        elif forks is not None and forks.removes(document, declaring_commit):
+            # The source commit has removed the spared unit on purpose, so the unit now leaves as an active one would.
+            leaving[name] = replace(document, lifecycle=LifecycleState.ACTIVE)
+    return leaving
+
+
+def _last_declared_policies(
+    workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, documents: Collection[DesiredUnit]
+) -> dict[str, DeletionPolicy]:
+    """Return the policies of leaving units by name, from the source commit's history and from the checkout's."""
+    from nyl.engine.removal.evidence.removal_evidence import deletion_policies
+
+    # Read a pull request as one commit, because a squash merge would lose a Retain in an intermediate commit.
+    commit = as_squashed(workspace, prepared.source)
+    policies = deletion_policies(workspace, prepared.environment, commit, documents, deployed_commit(ledger))
+    retained = retained_in_checkout(workspace, prepared.environment, _committed_source(prepared), documents)
+    return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
+
+
+def _should_spare(
+    prepared: PreparedEnvironment,
+    ledger: Ledger,
+    forks: Forks,
+    drivers: RecordedDrivers,
+    document: DesiredUnit,
+    leaving: Mapping[str, DesiredUnit],
+) -> bool:
+    """Return whether a leaving unit is missing only because of a hotfix or a rollback, and must therefore stay."""
+    observed = ledger.observed_of(document.unit.name)
+    # A unit with Retain keeps its resources anyway, and a unit that never started has none.
+    if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
+        return False
+    # If an earlier run of this commit marked the unit as deleting, keep that decision, which saves a fetch.
+    if document.deletion is not None and deployed_commit(ledger) == prepared.source.commit:
+        return False
+    driver = drivers.driver_of(document.unit)
+    # A leaving unit has no declared spec, so only its recorded one can set `forwardOnly`.
+    has_forward_only = forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
+    must_not_repeat = has_forward_only or _has_lasting_result(ledger, drivers, document, leaving)
+    # A hotfix spares any unit that was added after it branched off. A rollback spares one only if it must not repeat.
+    return forks.keeps(document, _declaring_commit(ledger, document), is_forward_only=must_not_repeat)
+
+
+def _has_lasting_result(
+    ledger: Ledger, drivers: RecordedDrivers, document: DesiredUnit, leaving: Mapping[str, DesiredUnit]
+) -> bool:
+    """Return whether a script may be a one-off whose work remains after its removal.
+
+    Without its receipt, the next release would run it again. That is right only if a teardown undoes its work: its own,
+    or that of a leaving producer, such as the database that it has filled.
+    """
+    name = document.unit.name
+    if not may_be_migration(traits_of(document.unit), document.spec) or ledger.receipt_of(name) is None:
+        return False
+
+    def leaving_producers(consumer: str) -> list[str]:
+        producers = producers_of(leaving[consumer], ledger.observed_of(consumer))
+        own = (each.unit for each in producers if each.environment in (None, ledger.snapshot.environment))
+        return [unit for unit in own if unit in leaving]
+
+    def is_torn_down(each: DesiredUnit) -> bool:
+        is_kept = policy_of(each.resolved_spec) is DeletionPolicy.RETAIN or is_forward_only(each.spec)
+        return drivers.tears_down(each) and not is_kept
+
+    return not any(is_torn_down(leaving[each]) for each in reachable(name, leaving_producers))
+
+
+def _declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:
+    """Return the last deployed commit that is known to declare a unit."""
+    last_run = ledger.snapshot.environment_record
+    # `document.source_commit` is the commit that last changed the unit, say A. Suppose that B removed the unit, and
+    # that C restored it unchanged. If the last run deployed C, return C, because a search from A would find the
+    # removal in B and mistake it for a new one.
+    if last_run is not None and document.deletion is None and document.unit.name in last_run.ownership:
+        return last_run.source_commit
+    return document.source_commit
+
+
+def deployed_commit(ledger: Ledger) -> str | None:
+    """Return the source commit of the environment's last reconcile."""
+    record = ledger.snapshot.environment_record
+    return record.source_commit if record else None
+
+
+def _committed_source(prepared: PreparedEnvironment) -> str | None:
+    """Return the source commit, or with --worktree, the checked-out commit under the uncommitted changes."""
+    source = prepared.source
+    return source.snapshot.base if source.snapshot else source.commit

@@ -1,0 +1,148 @@
+"""Decide how to mark the units that leave an environment.
+
+A *mark* is the field `deletion` of a unit's desired document in nyl's state. It records why the unit is being deleted,
+and whether it is to be torn down or keeps its resources. The teardown itself comes later, possibly in another run.
+
+* Suppose that a commit deletes the declaration of `db`. `decide_marks` marks `db`, and removes that mark if a later
+  commit declares `db` again in time.
+* `nyl teardown --unit db` marks `db` with `mark_for_request`, even if it is still declared.
+
+Both only read the *ledger*, the run's copy of nyl's state. The caller applies the result.
+
+Suppose instead that `db` was renamed to `database` without `movedFrom`. `database` is then a *look-alike* of `db`. If
+they also share their resources, the mark names `database` as the *successor*, and --allow-teardown skips `db`.
+"""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from nyl.core.structs import replace
+from nyl.engine.model.results import LeavingEffect
+from nyl.engine.removal.evidence.look_alikes import LookAlike
+from nyl.engine.rules.removal.declarations import RecordedDrivers
+from nyl.engine.rules.removal.lifecycle import (
+    RETURNS,
+    Kind,
+    LifecycleChange,
+    LifecycleTransition,
+    decide_lifecycle,
+    with_successor,
+    without_teardown_condition,
+)
+from nyl.engine.rules.removal.requested_teardowns import (
+    TeardownOptions,
+    with_teardown_request,
+    without_unproven_request,
+)
+from nyl.engine.rules.resources.attempts import for_teardown
+from nyl.engine.rules.runs.ledger import Edits, Ledger
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import DesiredUnit
+
+
+class Marks(Struct, frozen=True):
+    """The units that leave an environment or return to it."""
+
+    owned: Mapping[str, Kind]
+    """The ownership set that the state was compared with, with each unit's declared kind."""
+    transitions: Mapping[str, LifecycleTransition] = {}
+    """Unit -> its change, such as from active to deleting, and its new document."""
+    before: Mapping[str, DesiredUnit] = {}
+    """Unit -> its document before that change."""
+    edits: Edits = Edits()
+    """The changes to apply to the ledger."""
+
+    def having(self, change: LifecycleChange) -> tuple[str, ...]:
+        """Return the sorted names of the units with this change."""
+        return tuple(sorted(name for name, transition in self.transitions.items() if transition.change is change))
+
+
+def decide_marks(
+    ledger: Ledger,
+    owned: Mapping[str, Kind],
+    drivers: RecordedDrivers,
+    look_alikes: Mapping[str, LookAlike],
+    *,
+    deletes: bool,
+) -> Marks:
+    """Mark the recorded units that have left the ownership set `owned`, and unmark those that have returned.
+
+    In a run with --unit, `deletes` is false, because such a run must not start deleting other units. It still unmarks
+    the units that have returned.
+    """
+    transitions: dict[str, LifecycleTransition] = {}
+    before: dict[str, DesiredUnit] = {}
+    edited: dict[str, DesiredUnit | None] = {}
+    for name, document in ledger.documents.items():
+        declared_kind = owned.get(name)
+        is_declared = declared_kind == (document.unit.api_version, document.unit.kind)
+        effect = LeavingEffect.TEARDOWN  # `decide_lifecycle` ignores the effect of a declared unit.
+        if not is_declared:
+            with_newest_policy = drivers.with_policy(document)
+            if with_newest_policy != document and not ledger.is_held(name):
+                document = with_newest_policy
+                edited[name] = document
+            # A script is torn down with its last successful spec, because a failed spec may name the wrong resources.
+            document = for_teardown(document, ledger.observed_of(name))
+            effect = drivers.leaving_effect(document)
+        transition = decide_lifecycle(document, declared_kind, effect)
+        transition = with_successor(transition, _successor_address(look_alikes.get(name)))
+        is_unchanged = transition.change is LifecycleChange.KEPT
+        may_apply = deletes or transition.change in RETURNS
+        if is_unchanged or not may_apply:
+            continue
+        transitions[name] = transition
+        before[name] = document
+        edited[name] = transition.document  # None deletes the records, as for a removed unit that never ran.
+    return Marks(owned, transitions, before, Edits(edited, _cleared_conditions(ledger, transitions)))
+
+
+def _successor_address(look_alike: LookAlike | None) -> str | None:
+    # A unit that is merely similar causes a warning, but must not stop the teardown.
+    if look_alike is None or not look_alike.shares_resources:
+        return None
+    return look_alike.address
+
+
+def _cleared_conditions(ledger: Ledger, transitions: Mapping[str, LifecycleTransition]) -> dict[str, Checkpoint]:
+    """Return the results of the returning units without the condition of a teardown.
+
+    Earlier versions of nyl recorded a refused teardown as a condition, which would make such a unit run again.
+    """
+    results = {}
+    for name in sorted(transitions):
+        observed = ledger.observed_of(name)
+        if transitions[name].change is not LifecycleChange.RETURNED or observed is None:
+            continue
+        cleared = without_teardown_condition(observed)
+        if cleared is not observed:
+            results[name] = Checkpoint(cleared)
+    return results
+
+
+def mark_for_request(
+    ledger: Ledger, name: str, options: TeardownOptions, drivers: RecordedDrivers, successor: LookAlike | None
+) -> DesiredUnit:
+    """Return a unit's document, marked for `nyl teardown`.
+
+    The mark normally includes a *request*, which records who ran the command and lets the teardown proceed. Without a
+    request, the unit waits for `nyl teardown --unit`. --all leaves the request out if the teardown may destroy another
+    unit's resources: for a unit with a `successor`, and for a script that never succeeded.
+    """
+    recorded = ledger.desired_of(name)
+    assert recorded is not None
+    observed = ledger.observed_of(name)
+    document = for_teardown(drivers.with_policy(recorded), observed)
+    # Ignore any earlier mark, because `leaving_effect` would only repeat the effect that the mark records.
+    effect = drivers.leaving_effect(replace(document, deletion=None))
+    if successor is not None:
+        as_if_removed = decide_lifecycle(document, declared_kind=None, effect=effect)
+        marked = with_successor(as_if_removed, successor.address).document
+        return marked or document  # If the unit is not deployed, there is nothing to mark.
+    requested = with_teardown_request(document, options, effect)
+    # A preview has no operator to request the teardown of a script that never succeeded.
+    is_preview = ledger.snapshot.record.preview is not None
+    if options.everything and not is_preview:
+        return without_unproven_request(document, requested, observed)
+    return requested

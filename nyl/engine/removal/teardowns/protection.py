@@ -1,0 +1,128 @@
+"""Find the units that remain after a run and still use a leaving unit, and so *protect* it from a teardown.
+
+Suppose that `server` is leaving. The simple case is a remaining unit that depends on it directly. The use can also be
+indirect, as in this chain, where tearing down `server` would destroy the data:
+
+    data      has `deletionPolicy: Retain`, and depends on `ready`
+    ready     is a script that waits for `server`, and has neither Retain nor a teardown
+    server    has a teardown
+
+Retain makes `data` *persistent*, like a tombstone with resources. `ready` is a *pass-through* unit. It protects no
+producer itself, but `data` protects `server` through it; see `rules/removal/retention.py`.
+
+`local_consumers`, `foreign_consumers` and `readers` list the units that stop a teardown: in this environment, in other
+environments, and in the source. If `ready` is released first, `pass_on_producers` keeps `data` connected to `server`.
+
+A `Protection` reads the *ledger*, the run's copy of nyl's state, and changes nothing there.
+"""
+
+from collections.abc import Mapping
+
+from nyl.engine.model.results import LeavingEffect
+from nyl.engine.model.teardown_blockers import Consumer
+from nyl.engine.removal.teardowns.checks import TeardownChecks
+from nyl.engine.removal.teardowns.deletion_marks import keeps_only_receipt, may_be_recreated
+from nyl.engine.removal.teardowns.protectors import find_protectors
+from nyl.engine.removal.teardowns.removals import Removals
+from nyl.engine.rules.removal.lifecycle import is_tombstone
+from nyl.engine.rules.removal.retention import Retention
+from nyl.engine.rules.removal.teardown_order import LeavingGraph, ProducersByUnit, teardown_order
+from nyl.engine.rules.resources.attempts import producers_of, with_producers
+from nyl.engine.rules.runs.ledger import Ledger
+from nyl.state.model.documents import DesiredUnit
+
+
+class Protection:
+    """The consumers of one environment's leaving units.
+
+    `producers` has the direct producers of every recorded unit. `effects` has the leaving units, and says of each
+    whether it is to be torn down, retained or released.
+    """
+
+    def __init__(
+        self,
+        removals: Removals,
+        checks: TeardownChecks,
+        ledger: Ledger,
+        producers: ProducersByUnit,
+        effects: Mapping[str, LeavingEffect],
+    ) -> None:
+        self._owned = removals.owned
+        self._drivers = removals.drivers
+        self._checks = checks
+        self._ledger = ledger
+        self._retention = Retention(ledger.documents, removals.drivers)
+        # Give each persistent unit its indirect producers too: `data` -> `ready` and `server`.
+        producers = self._retention.with_indirect_needs(producers)
+        self.consumers_first = teardown_order(producers)
+        """All recorded units, in the order in which they could be torn down."""
+        self.graph = LeavingGraph(producers, effects.keys())
+        """Each unit's `consumers`, and the units that are still `leaving`. The caller updates it as deletions end."""
+        self.protectors = find_protectors(ledger, checks, self._retention, producers, self.consumers_first, effects)
+        """The leaving units that stay recorded to protect their producers, as `data` does in `nyl teardown --all`."""
+
+    def pass_on_producers(self, released: DesiredUnit) -> dict[str, DesiredUnit]:
+        """Return the documents of a released pass-through unit's persistent consumers, with its producers added.
+
+        `data` then records `server`, and still protects it after `ready` is gone.
+        """
+        name = released.unit.name
+        if not self._retention.is_pass_through(name):
+            return {}
+        ledger = self._ledger
+        producers = producers_of(released, ledger.observed_of(name))
+        remaining_consumers = self.graph.consumers[name] - ledger.dropped  # `dropped` units are deleted from the state
+        updated_consumers = {}
+        for consumer in filter(self._retention.is_persistent, remaining_consumers):
+            document = ledger.documents[consumer]
+            updated = with_producers(document, ledger.observed_of(consumer), producers)
+            if updated is not document:  # Otherwise it already records all of them.
+                updated_consumers[consumer] = updated
+        return updated_consumers
+
+    def local_consumers(self, document: DesiredUnit) -> list[Consumer]:
+        """Return the recorded units of this environment that use a unit, are not leaving, and may have resources."""
+        name = document.unit.name
+        # A unit is created again after its teardown if it is still declared, as in `nyl teardown --unit`.
+        is_recreated = may_be_recreated(document, self._owned)
+        found = []
+        for consumer_name in sorted(self.graph.consumers[name] - self.graph.leaving):
+            consumer = self._ledger.desired_of(consumer_name)
+            if consumer is None or not consumer.unit.uid:  # it never ran, or was removed
+                continue
+            if keeps_only_receipt(consumer, self._drivers):  # the tombstone of a pass-through unit
+                continue
+            is_protector = consumer_name in self.protectors.producers_of
+            # `ready` stays recorded only for `data`, which is reported instead.
+            if is_protector and self._retention.is_pass_through(consumer_name):
+                continue
+            is_retained = is_tombstone(consumer) or is_protector
+            # If the unit will be created again, a consumer that is still declared waits for the new one. Letting that
+            # consumer stop the teardown would deadlock.
+            if is_recreated and not is_retained:
+                continue
+            found.append(Consumer(consumer.unit.name))
+        return found
+
+    def foreign_consumers(self, document: DesiredUnit) -> list[Consumer]:
+        """Return a unit's consumers in other environments, including persistent ones behind a pass-through unit."""
+        name = document.unit.name
+        other_environments = self._checks.other_environments
+        found = list(other_environments.consumers(name))
+        is_recreated = may_be_recreated(document, self._owned)
+        local_consumers = self._retention.reachable_via_pass_through(name, self.graph.consumers)
+        for pass_through in sorted(filter(self._retention.is_pass_through, local_consumers)):
+            for consumer in other_environments.persistent_consumers(pass_through, self._drivers):
+                # If the unit will be created again, only a tombstone stops its teardown, as in `local_consumers`.
+                if consumer.is_tombstone_with_retain or not is_recreated:
+                    found.append(consumer)
+        return found
+
+    def readers(self, document: DesiredUnit) -> list[Consumer]:
+        """Return the units that stay and whose files name a unit's directory or read its resources.
+
+        nyl derives such a dependency only while the producer is declared, so `graph` lacks it once the producer leaves.
+        """
+        gone = self.graph.leaving | self._ledger.dropped
+        readers = self._checks.declared_readers(document, self._ledger.observed_of(document.unit.name))
+        return [reader for reader in readers if reader.unit not in gone]

@@ -1,0 +1,133 @@
+"""Set up a requested teardown, in the same way for `nyl teardown` and for its plan.
+
+For `nyl teardown -e dev --unit db`, the caller takes these steps:
+
+1. `requested_units` checks that nyl's state has `db`.
+2. `requested_removals` looks in the source for reasons not to destroy it, and `checks_for_request` collects the rest.
+3. `decide_requests` returns the edits that mark `db` for its teardown, which the caller applies to the ledger.
+4. With --all instead of --unit, `hold_undeployed_units` returns the edits that hold the units that never ran.
+
+A `Teardowns` then decides whether each teardown may start.
+"""
+
+from collections.abc import Set
+from functools import partial
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
+from nyl.core.text import with_article
+from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.model.selectors import no_such_unit
+from nyl.engine.prepare.history.recorded_units import RecordedUnits
+from nyl.engine.prepare.states.states import States
+from nyl.engine.removal.consumers.other_environments import OtherEnvironments
+from nyl.engine.removal.evidence.requested_checks import commits_for_exclusions, find_protected_units
+from nyl.engine.removal.teardowns.checks import TeardownChecks, exclusion_check
+from nyl.engine.removal.teardowns.leaving import mark_for_request
+from nyl.engine.removal.teardowns.removals import Removals, recorded_drivers
+from nyl.engine.removal.teardowns.runner import TeardownRunner
+from nyl.engine.rules.executions.holds import DeclaredKinds, hold_unrecorded_unit
+from nyl.engine.rules.removal.lifecycle import owned_kinds
+from nyl.engine.rules.removal.requested_teardowns import TeardownOptions, unknown_units
+from nyl.engine.rules.removal.teardown import TeardownPermissions
+from nyl.engine.rules.runs.ledger import Edits, Ledger
+from nyl.project.resources import Environment
+from nyl.state.model.documents import DeletionIntent, Hold, TeardownRequested
+
+
+def requested_units(ledger: Ledger, named: frozenset[str] | None) -> frozenset[str]:
+    """Return the `named` units, or all recorded ones for None. Raises NYL-UNIT-UNKNOWN."""
+    recorded = ledger.documents
+    if named is None:
+        return frozenset(recorded)
+    # A killed teardown may have removed a unit already. Repeating its command must not fail for that unit.
+    torn_down_by_dead_runs = ledger.takeover.removed
+    unknown = unknown_units(named - torn_down_by_dead_runs, recorded)
+    if unknown:
+        raise no_such_unit(ledger.snapshot.environment, unknown[0], recorded)
+    return named
+
+
+def requested_removals(
+    facts: RunFacts, ledger: Ledger, environment: Environment, recorded: RecordedUnits, options: TeardownOptions
+) -> Removals:
+    """Return the removals of `nyl teardown`. With --all, this reads the source, and may raise NylError."""
+    workspace = recorded.workspace
+    drivers = recorded_drivers(workspace, environment.name)
+    owned = owned_kinds(ledger.documents)
+    if not options.everything:
+        return Removals(facts, drivers, owned)
+    # --all skips `db` if it has Retain, or if it is a script that shares its resources with a unit that stays.
+    protected = find_protected_units(workspace, environment, ledger, drivers, recorded.source_commit)
+    # Treat those scripts as no longer declared, because the teardown of a removed script stops for shared resources.
+    owned = {name: kind for name, kind in owned.items() if name not in protected.twins}
+    return Removals(facts, replace(drivers, policies=protected.policies), owned, look_alikes=protected.twins)
+
+
+def checks_for_request(
+    states: States,
+    environment: Environment,
+    ledger: Ledger,
+    permissions: TeardownPermissions,
+    runner: TeardownRunner | None,
+) -> TeardownChecks:
+    """Return what can stop a requested teardown. A plan has no `runner`."""
+    workspace = states.workspace
+    environments = workspace.worktree.environments
+    find_commits = partial(commits_for_exclusions, workspace, environment, ledger)
+    return TeardownChecks(
+        permissions=permissions,
+        review=None,  # The command has neither --plan nor a source commit that a newer one could supersede.
+        other_environments=OtherEnvironments(states, environment.name, environments, is_dry_run=runner is None),
+        # The project is not rendered, so only nyl's state shows the consumers in this environment.
+        declared_producers=dict,
+        declared_readers=lambda _document, _observed: (),
+        check_exclusions=exclusion_check(workspace, environment, find_commits),
+        preview=runner.preview if runner else None,
+    )
+
+
+def decide_requests(removals: Removals, ledger: Ledger, units: Set[str], options: TeardownOptions) -> Edits:
+    """Return the edits that mark the recorded ones among `units`. Raises NYL-TEARDOWN-UNSUPPORTED."""
+    edited = {}
+    for name in sorted(units & ledger.documents.keys()):
+        document = mark_for_request(ledger, name, options, removals.drivers, removals.look_alikes.get(name))
+        needs_teardown = document.deletion is not None and document.deletion.intent is DeletionIntent.TEARDOWN
+        # A request overrides the deletion policy, so it would even send a unit without a teardown to its driver.
+        if needs_teardown and not removals.drivers.tears_down(document):
+            raise _unsupported(ledger.snapshot.environment, name, document.unit.kind)
+        if document != ledger.desired_of(name):  # A repeated request writes nothing.
+            edited[name] = document
+    return Edits(edited)
+
+
+def hold_undeployed_units(ledger: Ledger, requested: TeardownRequested) -> Edits:
+    """Return the edits that hold the environment's units that never ran, so that no later run creates them."""
+    record = ledger.snapshot.environment_record
+    if record is None:
+        return Edits()
+    hold = Hold(requested.by, requested.at, requested.reason)
+    unknown_kinds = DeclaredKinds(record.source_commit, kinds={})  # The state has only the names of these units.
+    held = {}
+    for name in record.ownership:
+        is_deleted_by_this_run = name in ledger.dropped
+        if ledger.desired_of(name) is None and not is_deleted_by_this_run:
+            held[name] = hold_unrecorded_unit(ledger.snapshot.environment, name, hold, unknown_kinds)
+    return Edits(held)
+
+
+def _unsupported(environment: str, unit: str, kind: str) -> NylError:
+    return NylError(
+        Code.TEARDOWN_UNSUPPORTED,
+        f"Unit {unit} of {environment}, {with_article(kind)}, cannot be torn down.",
+        Sentence(
+            "if its kind supports teardown, configure that and reconcile first; otherwise remove its declaration to "
+            "release it, or run ",
+            command("state forget", environment, unit=unit),
+            " after you have removed it",
+        ),
+        environment=environment,
+        unit=unit,
+    )

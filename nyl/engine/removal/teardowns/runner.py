@@ -1,0 +1,58 @@
+"""Connect a run's teardowns to its executor, which calls the drivers. A plan has no runner."""
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
+from nyl.core.sentences import CommandLine
+from nyl.engine.execution.claims.guard import ClaimGuard
+from nyl.engine.execution.claims.successors import FindClaims
+from nyl.engine.prepare.history.recorded_units import RecordedUnit
+from nyl.engine.removal.teardowns.removals import Removals
+from nyl.engine.rules.plans.permissions import Permission
+from nyl.engine.rules.runs.ledger import Ledger
+from nyl.state.model.documents import DesiredUnit
+from nyl.units.driver import ReceiptFacts, TeardownOrder
+from nyl.units.outcomes import TeardownOutcome
+
+if TYPE_CHECKING:
+    from nyl.engine.execution.drivers.executor import UnitExecutor
+    from nyl.engine.execution.scheduling.inspection_agenda import ReadRecorded
+    from nyl.engine.removal.teardowns.previews import PreviewTeardowns
+
+TearDownUnit = Callable[[RecordedUnit, DesiredUnit, ReceiptFacts, TeardownOrder, Permission], TeardownOutcome]
+
+
+class TeardownRunner(Struct, frozen=True):
+    """Loads recorded units, checks their claims, and calls their drivers."""
+
+    read: "ReadRecorded"
+    """Loads the drivers of recorded units, and the files with which they were deployed."""
+    tear_down: TearDownUnit
+    claims: ClaimGuard
+    """Refuses a teardown whose resources another unit claims."""
+    find_claims: FindClaims
+    """Reads the claims of a declared unit that has not recorded them yet."""
+    preview: "PreviewTeardowns | None"
+    """Set in a preview environment, where it provides `read` and `tear_down`."""
+
+
+def teardown_runner(
+    executor: "UnitExecutor",
+    removals: Removals,
+    ledger: Ledger,
+    *,
+    corrected: Mapping[str, DesiredUnit],
+    complete_removal: CommandLine | None,
+) -> TeardownRunner:
+    """Return a run's runner. `corrected` and `complete_removal` apply only to a preview; see `PreviewTeardowns`."""
+    from nyl.engine.execution.drivers.new_claims import ClaimFinder
+
+    find_claims = ClaimFinder(executor, removals.facts.source_commit)
+    if not removals.drivers.is_preview:
+        return TeardownRunner(executor.recorded.read, executor.tear_down, executor.claims, find_claims, preview=None)
+    from nyl.engine.removal.teardowns.previews import PreviewTeardowns
+
+    preview = PreviewTeardowns(executor, ledger.observed_of, corrected, complete_removal)
+    return TeardownRunner(preview.read, preview.tear_down, executor.claims, find_claims, preview)

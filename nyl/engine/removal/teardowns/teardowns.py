@@ -1,0 +1,202 @@
+"""Go through the units that leave an environment, consumers first, and record the decision on each.
+
+Suppose that a commit removes three units, and that the run has --allow-teardown:
+
+    smoke   is a test of `app`, and has no teardown
+    app     uses `db`
+    db
+
+`Teardowns.decide_and_apply` asks a `TeardownDecider` about each unit in that order, and applies each answer before it
+asks about the next unit:
+
+1. `smoke` gets the status RELEASE. Its records are deleted from the *ledger*, the run's copy of nyl's state.
+2. `app` is READY, because `smoke` is gone.
+3. `db` is BEHIND, because it waits for `app`.
+
+The decisions are kept in `record`, from which the report is made. This module starts no teardown. A plan stops here,
+after `dry_run`. A run passes the `Teardowns` to a `TeardownAgenda`, which tears down `app`, calls `unblock_producers`,
+and asks about `db` again with `decide_and_apply_one`.
+"""
+
+from collections.abc import Mapping, Set
+
+from nyl.engine.execution.scheduling.agenda import RunOutcome
+from nyl.engine.model.results import LeavingEffect
+from nyl.engine.removal.consumers.local_producers import current_producers
+from nyl.engine.removal.teardowns.checks import TeardownChecks
+from nyl.engine.removal.teardowns.decisions import DecidedUnit, LeavingUnit, TeardownDecider, broken_decision
+from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.protection import Protection
+from nyl.engine.removal.teardowns.record import TeardownRecord, remaining_resources
+from nyl.engine.removal.teardowns.removals import Removals
+from nyl.engine.rules.removal.teardown import READY_OR_UNAPPROVED, TeardownDecision, TeardownStatus
+from nyl.engine.rules.runs.ledger import Ledger
+from nyl.state.model.documents import DesiredUnit
+
+_NEEDS_NO_TEARDOWN = (TeardownStatus.RETAIN, TeardownStatus.RELEASE, TeardownStatus.PROTECTS_PRODUCERS)
+
+_Unfinished = dict[str, frozenset[str]]
+"""Unit -> the unfinished teardowns for which its producers must wait: its own, or else those of its consumers.
+
+A teardown is *unfinished* if it has started and continues in a later run, for example once Argo CD has removed the
+unit's workloads. While that of `app` is unfinished, `app` and `db` both map to `{"app"}`, so that a producer of `db`
+can report which teardown it waits for.
+"""
+
+
+class Teardowns:
+    """The leaving units of one run, and the latest decision on each. With `only`, all other units are left alone."""
+
+    def __init__(
+        self, removals: Removals, checks: TeardownChecks, ledger: Ledger, only: frozenset[str] | None = None
+    ) -> None:
+        self.removals = removals
+        self.checks = checks
+        self.ledger = ledger
+        self.record = TeardownRecord()
+        self.decider = TeardownDecider(removals, checks, ledger)
+        self._only = only
+        self._protection = Protection(removals, checks, ledger, producers={}, effects={})
+        """Which units use the leaving ones. Each `decide_and_apply` builds it again, because executions change that."""
+
+    def decide_and_apply(self) -> Mapping[str, TeardownDecision]:
+        """Decide on every leaving unit, and retain or release those that need no teardown. Return all decisions."""
+        leaving = self.removals.leaving_units(self.ledger).keys()
+        if not leaving:
+            return self.record.decisions
+        # A killed run may have started a consumer, whose resources must protect its producers.
+        self.ledger.import_remaining_results()
+        self._protection = self._find_protection(leaving)
+        unfinished: _Unfinished = {}
+        for name in self._protection.consumers_first:
+            if name not in leaving:
+                continue
+            needs_no_teardown = self._decide_and_apply(name, unfinished)
+            if needs_no_teardown:
+                self._protection.graph.leaving.remove(name)  # Its producers do not wait for it.
+        return self.record.decisions
+
+    def decide_and_apply_one(self, name: str) -> bool:
+        """Decide on one unit again, after `decide_and_apply`. Return whether it turned out to need no teardown."""
+        return self._decide_and_apply(name, unfinished={})
+
+    def unblock_producers(self, name: str) -> list[str]:
+        """Note that a unit was torn down or needs no teardown. Return the producers that waited only for it."""
+        producers = self._protection.graph.complete(name, removed=name in self.ledger.dropped)
+        return [producer for producer in producers if self._is_selected(producer)]
+
+    def check_consumers(self, name: str) -> bool:
+        """Return whether the remaining consumers let a teardown start. If they do not, record HAS_DEPENDENTS."""
+        record = self.record
+        found = self.decider.check_consumers(record.documents[name], record.decisions[name], self._protection)
+        if found.has_remaining_foreign_consumer:
+            record.kept_for_foreign_consumer.add(name)
+        if found.overridden_consumers:
+            record.overridden_consumers[name] = found.overridden_consumers
+        if found.previews:
+            record.previews[name] = found.previews
+        if found.refusal is not None:
+            record.decisions[name] = found.refusal
+        return found.refusal is None
+
+    def dry_run(self) -> None:
+        """Decide on every leaving unit and check its consumers, as a run does before it starts the teardown."""
+        for name, decision in list(self.decide_and_apply().items()):
+            if decision.status in READY_OR_UNAPPROVED:
+                self.check_consumers(name)
+
+    def deletions(self, outcome: RunOutcome) -> Deletions:
+        """Return the decisions and results, for the report. `outcome` has the teardowns that ran."""
+        return Deletions(self.ledger, self.removals, self.record, outcome)
+
+    def _find_protection(self, leaving: Set[str]) -> Protection:
+        declared = self.checks.declared_producers()
+        producers = current_producers(self.ledger, declared, leaving, self.checks.other_environments.with_uid)
+        documents = self.ledger.documents
+        effects = {name: self._check_effect(documents[name]) for name in leaving}
+        return Protection(self.removals, self.checks, self.ledger, producers, effects)
+
+    def _check_effect(self, document: DesiredUnit) -> LeavingEffect:
+        """Return whether a unit is to be torn down, retained or released. Report a preview's script that cannot be."""
+        effect = self.decider.effect_of(document)
+        preview = self.checks.preview
+        if effect is not LeavingEffect.TEARDOWN or preview is None:
+            return effect
+        # A preview's script may name the resources of an environment such as `dev`, which its teardown would destroy.
+        sharing = preview.check_sharing(document)
+        if sharing.doubt is not None:  # The script may also have resources of its own, so it must not be released.
+            self.record.doubtful[document.unit.name] = sharing.doubt
+        if sharing.release_warning is None:
+            return effect
+        preview.warn(sharing.release_warning)
+        return LeavingEffect.RELEASE
+
+    def _decide_and_apply(self, name: str, unfinished: _Unfinished) -> bool:
+        """Decide on a unit, record the decision and apply its edits. Return whether the unit needs no teardown."""
+        document = self.ledger.desired_of(name)
+        assert document is not None
+        # The graph remembers that the unit waits for these consumers, so that `unblock_producers` finds it afterwards.
+        consumers = self._protection.graph.wait(name)
+        awaited = _unfinished_among(consumers, unfinished)
+        if self._is_unfinished(name):
+            unfinished[name] = frozenset({name})
+        if not self._is_selected(name):
+            # This run leaves the unit alone, but its producers must still wait for it.
+            unfinished.setdefault(name, awaited)
+            return False
+
+        unit = LeavingUnit(document, self._check_effect(document), consumers, awaited)
+        decided = self._decide(unit)
+        if decided.decision.status is TeardownStatus.WAITING:
+            unfinished.setdefault(name, awaited)
+        self._record(unit, decided)
+        self.ledger.apply(decided.edits)
+        return decided.decision.status in _NEEDS_NO_TEARDOWN
+
+    def _decide(self, unit: LeavingUnit) -> DecidedUnit:
+        # The decider knows nothing of missing files or refused claims, and would call such a unit READY again.
+        earlier_error = self.record.errors.get(unit.document.unit.name)
+        if earlier_error is not None:
+            return DecidedUnit(broken_decision(earlier_error))
+        return self.decider.decide(unit, self._protection)
+
+    def _record(self, unit: LeavingUnit, decided: DecidedUnit) -> None:
+        """Keep a decision for the report, with the unit's documents, which its edits or its teardown may delete."""
+        record = self.record
+        document = unit.document
+        name = document.unit.name
+        observed = self.ledger.observed_of(name)
+        status = decided.decision.status
+        record.documents[name] = document
+        record.observed[name] = observed
+        record.effects[name] = unit.effect
+        if decided.error is not None:
+            record.errors[name] = decided.error
+
+        # `decide` does not look for remaining consumers, so it must not undo a refusal by `check_consumers`.
+        previous = record.decisions.get(name)
+        was_in_use = previous is not None and previous.status is TeardownStatus.HAS_DEPENDENTS
+        if not (was_in_use and status in READY_OR_UNAPPROVED):
+            record.decisions[name] = decided.decision
+
+        if status is TeardownStatus.RETAIN:
+            record.retained[name] = remaining_resources(document, observed)
+        elif status is TeardownStatus.RELEASE and self.decider.never_ran(document):
+            record.never_ran.add(name)
+        elif status is TeardownStatus.RELEASE:
+            record.released[name] = remaining_resources(document, observed)
+
+    def _is_selected(self, name: str) -> bool:
+        return self._only is None or name in self._only
+
+    def _is_unfinished(self, name: str) -> bool:
+        observed = self.ledger.observed_of(name)
+        return observed is not None and observed.teardown is not None
+
+
+def _unfinished_among(consumers: frozenset[str], unfinished: _Unfinished) -> frozenset[str]:
+    """Return the unfinished teardowns for which a unit with these consumers must wait."""
+    found = set[str]()
+    for consumer in consumers:
+        found.update(unfinished.get(consumer, ()))
+    return frozenset(found)

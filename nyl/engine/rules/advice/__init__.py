@@ -1,0 +1,4 @@
+"""What should the user do next?
+
+Start at `next_steps.py`.
+"""

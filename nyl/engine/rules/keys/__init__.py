@@ -1,0 +1,4 @@
+"""Have a unit's inputs changed?
+
+Start at `execution_key.py`.
+"""

@@ -1,0 +1,317 @@
+"""Change a recorded unit's lifecycle state as it leaves or rejoins the ownership set.
+
+Suppose that a commit deletes the file of `cache`. `decide_lifecycle` changes its state from ACTIVE to DELETING, and
+back if the file is restored before the teardown starts. The other functions record or query a deletion's progress.
+
+A unit's `lifecycle` is one of:
+
+    ACTIVE    in the ownership set. Becomes DELETING if it leaves or changes its kind, or through `nyl teardown`.
+    DELETING  `document.deletion` says why. Ends with the deletion of its record, or becomes RETAINED.
+    RETAINED  a tombstone. Becomes ACTIVE if it is declared again with the same kind.
+    HELD      frozen in one of the other states, which `document.hold.before` stores.
+
+See docs/operations/teardown.md. `rules.teardown` decides whether a teardown may start.
+"""
+
+from collections.abc import Mapping
+from enum import Enum
+
+from msgspec import Struct
+
+from nyl.core.sentences import REASON, Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.model.results import LeavingEffect
+from nyl.engine.rules.executions.holds import apply_hold, held_without_incarnation
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import (
+    Deletion,
+    DeletionIntent,
+    DeletionReason,
+    DesiredUnit,
+    Hold,
+    LifecycleState,
+    ObservedUnit,
+    TeardownProgress,
+    UnitIdentity,
+    Work,
+)
+from nyl.units.outcomes import FailureCategory
+
+Kind = tuple[str, str]
+"""apiVersion and kind."""
+
+_CAUSED_BY_SOURCE = (DeletionReason.OMISSION, DeletionReason.KIND_CHANGE)
+"""The deletions that a commit causes. The others are requested, as with `nyl teardown`."""
+
+
+class LifecycleChange(Enum):
+    """The type of a lifecycle transition."""
+
+    KEPT = "kept"
+    LEFT = "left"
+    """The unit left the ownership set; its deletion begins."""
+    KIND_CHANGED = "kind-changed"
+    """The name is now declared with another kind; its deletion begins."""
+    SUCCESSOR_CHANGED = "successor-changed"
+    """The unit is still being deleted, but `with_successor` has changed which unit appears to replace it."""
+    RETURNED = "returned"
+    """The unit is declared again before its teardown started."""
+    ADOPTED = "adopted"
+    """A tombstone is declared again."""
+    DROPPED = "dropped"
+    """The unit left without an incarnation (no uid), so its record is deleted."""
+    RELEASED = "released"
+    """Another kind replaces a tombstone. Its record is deleted and its resources are kept."""
+
+
+RETURNS = frozenset({LifecycleChange.RETURNED, LifecycleChange.ADOPTED})
+"""Changes that need no deletion work."""
+
+
+class LifecycleTransition(Struct, frozen=True):
+    """A lifecycle transition and the resulting document, which is None if it is deleted."""
+
+    change: LifecycleChange
+    document: DesiredUnit | None
+
+
+def decide_lifecycle(document: DesiredUnit, declared_kind: Kind | None, effect: LeavingEffect) -> LifecycleTransition:
+    """Return a recorded unit's lifecycle transition.
+
+    `declared_kind` is None outside the ownership set. `effect` is what happens to the resources if the unit leaves.
+    """
+    is_declared = declared_kind is not None
+    is_same_kind = declared_kind == (document.unit.api_version, document.unit.kind)
+    match document.lifecycle:
+        case LifecycleState.ACTIVE:
+            return _decide_active(document, effect, is_declared=is_declared, is_same_kind=is_same_kind)
+        case LifecycleState.DELETING:
+            return _decide_deleting(document, is_same_kind=is_same_kind)
+        case LifecycleState.RETAINED:
+            return _decide_retained(document, is_declared=is_declared, is_same_kind=is_same_kind)
+        case LifecycleState.HELD:
+            return LifecycleTransition(LifecycleChange.KEPT, document)
+
+
+def _decide_active(
+    document: DesiredUnit, effect: LeavingEffect, *, is_declared: bool, is_same_kind: bool
+) -> LifecycleTransition:
+    # A unit that was never created, or was torn down, has nothing to delete. It can change its kind, and is forgotten
+    # if it leaves.
+    has_incarnation = document.unit.uid is not None
+    if is_same_kind or (is_declared and not has_incarnation):
+        return LifecycleTransition(LifecycleChange.KEPT, document)
+    if not has_incarnation:
+        return LifecycleTransition(LifecycleChange.DROPPED, None)
+    if is_declared:
+        deleting = mark_deleting(document, DeletionReason.KIND_CHANGE, effect)
+        return LifecycleTransition(LifecycleChange.KIND_CHANGED, deleting)
+    return LifecycleTransition(LifecycleChange.LEFT, mark_deleting(document, DeletionReason.OMISSION, effect))
+
+
+def _decide_deleting(document: DesiredUnit, *, is_same_kind: bool) -> LifecycleTransition:
+    deletion = document.deletion
+    source_can_cancel = deletion is None or deletion.reason in _CAUSED_BY_SOURCE
+    if is_same_kind and source_can_cancel and not is_requested_or_started(document):
+        return LifecycleTransition(LifecycleChange.RETURNED, mark_active(document))
+    return LifecycleTransition(LifecycleChange.KEPT, document)
+
+
+def _decide_retained(document: DesiredUnit, *, is_declared: bool, is_same_kind: bool) -> LifecycleTransition:
+    if is_same_kind:
+        return LifecycleTransition(LifecycleChange.ADOPTED, mark_active(document))
+    if is_declared:
+        return LifecycleTransition(LifecycleChange.RELEASED, None)
+    return LifecycleTransition(LifecycleChange.KEPT, document)
+
+
+def is_tombstone(document: DesiredUnit) -> bool:
+    """Return whether a unit is a tombstone, even a held one."""
+    if document.lifecycle is LifecycleState.RETAINED:
+        return True
+    was_retained_before_hold = document.hold is not None and document.hold.before is LifecycleState.RETAINED
+    # It stops being a tombstone if a teardown is requested during the hold.
+    return was_retained_before_hold and document.deletion is None
+
+
+def is_in_progress(document: DesiredUnit) -> bool:
+    """Return whether the driver's teardown was started."""
+    return document.deletion is not None and document.deletion.teardown is TeardownProgress.IN_PROGRESS
+
+
+def is_partly_removed(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    """Return whether a teardown is known to have had effects: it failed while executing, or continues in a later run.
+
+    Being uncertain is not enough, because the run may have died while it was still planning.
+    """
+    if observed is None or not is_in_progress(document):
+        return False
+    continues_later = observed.teardown is not None
+    condition = observed.condition
+    if condition is None or condition.work != Work.TEARDOWN:
+        return continues_later
+    return continues_later or condition.category == FailureCategory.EXECUTION
+
+
+def is_requested_or_started(document: DesiredUnit) -> bool:
+    """Return whether a teardown was started or requested, and so no longer needs --allow-teardown."""
+    return is_in_progress(document) or (document.deletion is not None and document.deletion.requested is not None)
+
+
+def is_decommissioned(document: DesiredUnit) -> bool:
+    """Return whether `nyl teardown --all` has begun a unit's deletion, even without requesting its teardown."""
+    return document.deletion is not None and document.deletion.reason is DeletionReason.DECOMMISSION
+
+
+def with_successor(transition: LifecycleTransition, successor: str | None) -> LifecycleTransition:
+    """Add a *successor* to a transition: a declared unit that appears to manage the leaving unit's resources.
+
+    Suppose that `db` is renamed to `store` without `movedFrom`. The teardown of `db` would destroy the resources of
+    `store`, so --allow-teardown skips it. The name is stored, because later runs cannot detect that `store` was new.
+    """
+    document = transition.document
+    if document is None or document.lifecycle is not LifecycleState.DELETING or is_requested_or_started(document):
+        return transition
+    if document.deletion is None or document.deletion.successor == successor:
+        return transition
+    change = LifecycleChange.SUCCESSOR_CHANGED if transition.change is LifecycleChange.KEPT else transition.change
+    return LifecycleTransition(change, replace(document, deletion=replace(document.deletion, successor=successor)))
+
+
+def successor_of(document: DesiredUnit) -> str | None:
+    """Return the recorded successor, unless the teardown was requested or has started anyway."""
+    return document.deletion.successor if document.deletion and not is_requested_or_started(document) else None
+
+
+def mark_in_progress(document: DesiredUnit) -> DesiredUnit:
+    """Mark a document's teardown as started."""
+    assert document.deletion is not None
+    return replace(document, deletion=replace(document.deletion, teardown=TeardownProgress.IN_PROGRESS))
+
+
+def mark_pending(document: DesiredUnit) -> DesiredUnit:
+    """Mark a document's teardown as not started. An operator's request stays recorded."""
+    assert document.deletion is not None
+    return replace(document, deletion=replace(document.deletion, teardown=TeardownProgress.PENDING))
+
+
+def is_interrupted(document: DesiredUnit) -> bool:
+    """Return whether a run was cancelled or killed during a teardown, and no person has continued it since."""
+    return document.deletion is not None and document.deletion.interrupted
+
+
+def was_removed_by_source(document: DesiredUnit) -> bool:
+    """Return whether a commit caused a unit's deletion. A later commit may have restored the unit."""
+    return document.deletion is not None and document.deletion.reason in _CAUSED_BY_SOURCE
+
+
+def is_cut_short(result: Checkpoint) -> bool:
+    """Return whether a teardown with this last result counts as interrupted, if its run was cancelled or killed.
+
+    A teardown that has recorded its progress does not. It has handed the removal to a system such as Argo CD, and every
+    later run checks on it, so cancelling one of those runs stops nothing.
+    """
+    return not result.removed and result.observed.teardown is None
+
+
+def with_interruption(document: DesiredUnit, *, interrupted: bool) -> DesiredUnit:
+    """Make a document's teardown wait for a person, or let it continue. A document without one is unchanged."""
+    if document.deletion is None:
+        return document
+    return replace(document, deletion=replace(document.deletion, interrupted=interrupted))
+
+
+def without_teardown(document: DesiredUnit) -> DesiredUnit:
+    """Return a document as it was before its teardown was requested or started.
+
+    A hold that is in force (`document.hold`) is kept. A request to hold the unit after its teardown (`deletion.hold`)
+    is dropped.
+    """
+    deletion = document.deletion
+    assert deletion is not None
+    # The reason shows whether the unit was still declared. `nyl teardown` of such a unit records REPLACE.
+    # `nyl teardown --all` records DECOMMISSION, and marks the declared units with `deletion.hold`.
+    is_decommission_of_declared = deletion.reason is DeletionReason.DECOMMISSION and deletion.hold
+    is_teardown_of_declared = deletion.reason is DeletionReason.REPLACE or is_decommission_of_declared
+    if was_removed_by_source(document):
+        # The commit's removal still stands, so the teardown is pending again.
+        pending = replace(deletion, teardown=TeardownProgress.PENDING, requested=None, hold=False, interrupted=False)
+        restored = replace(document, lifecycle=LifecycleState.DELETING, deletion=pending, hold=None)
+    elif is_teardown_of_declared:
+        restored = mark_active(document)
+    else:
+        # `nyl teardown` was run on a tombstone, so it becomes one again. `mark_active` only serves to clear `hold` and
+        # `twin` (a Command's counterpart of a successor), which `mark_retained` would keep.
+        restored = mark_retained(mark_active(document), document.spared_since)
+    return apply_hold(restored, document.hold) if document.hold else restored
+
+
+def without_teardown_condition(observed: ObservedUnit) -> ObservedUnit:
+    """Clear the unit's condition if it belongs to a teardown, and keep one that belongs to an execution.
+
+    In state from earlier nyl releases, even a teardown that never started can have a condition.
+    """
+    is_teardown = observed.condition is not None and observed.condition.work is Work.TEARDOWN
+    return replace(observed, condition=None) if is_teardown else observed
+
+
+def abandon_command(unit: UnitIdentity) -> str:
+    """Return the command that abandons a unit's teardown, quoted for a message."""
+    return Sentence(command("recover", unit.environment, unit=unit.name, abandon_teardown=True, reason=REASON))
+
+
+def mark_retained(document: DesiredUnit, spared_since: str | None = None) -> DesiredUnit:
+    """Turn a document into a tombstone.
+
+    A hotfix from an older commit may lack a unit without having removed it. In that case, pass as `spared_since` the
+    last deployed commit that declared the unit. A later commit that does remove the unit can then still tear it down.
+    """
+    return replace(document, lifecycle=LifecycleState.RETAINED, deletion=None, spared_since=spared_since)
+
+
+def after_removal(document: DesiredUnit | None) -> DesiredUnit | None:
+    """Return the held document that remains after the teardown of a held unit or with --hold, or None."""
+    if document is None:
+        return None
+    if document.hold is not None:  # A dead run tore the unit down before it could see the hold.
+        return held_without_incarnation(document, document.hold)
+    deletion = document.deletion
+    if deletion is None or deletion.requested is None or not deletion.hold:
+        return None
+    requested = deletion.requested
+    return held_without_incarnation(document, Hold(requested.by, requested.at, requested.reason))
+
+
+def mark_deleting(document: DesiredUnit, reason: DeletionReason, effect: LeavingEffect) -> DesiredUnit:
+    """Mark a document for deletion."""
+    intent = DeletionIntent.TEARDOWN if effect is LeavingEffect.TEARDOWN else DeletionIntent.RETAIN
+    deletion = Deletion(reason, intent)
+    return replace(document, lifecycle=LifecycleState.DELETING, deletion=deletion, hold=None, spared_since=None)
+
+
+def mark_active(document: DesiredUnit) -> DesiredUnit:
+    """Mark a document as active, and clear its hold and the fields that only a leaving or retained unit has."""
+    return replace(document, lifecycle=LifecycleState.ACTIVE, deletion=None, hold=None, twin=None, spared_since=None)
+
+
+def is_owned(document: DesiredUnit) -> bool:
+    """Return whether a document records the unit as one that the environment still declares."""
+    hold = document.hold
+    deletion = document.deletion
+    lifecycle_before_hold = hold.before if hold is not None else None
+    is_held_tombstone = lifecycle_before_hold is LifecycleState.RETAINED
+    if document.lifecycle is LifecycleState.RETAINED or is_held_tombstone:
+        return False
+    # The source has removed the unit, and only the hold delays its deletion.
+    delayed_change = hold.pending if hold is not None else None
+    if delayed_change is not None and delayed_change.deletion is DeletionReason.OMISSION:
+        return False
+    if deletion is None:
+        return True
+    # After `nyl teardown` of a declared unit, the next run creates it again (REPLACE), or it stays recorded as held.
+    return deletion.reason is DeletionReason.REPLACE or deletion.hold
+
+
+def owned_kinds(recorded: Mapping[str, DesiredUnit]) -> dict[str, Kind]:
+    """Derive the ownership set and its kinds from recorded documents."""
+    return {name: (doc.unit.api_version, doc.unit.kind) for name, doc in recorded.items() if is_owned(doc)}

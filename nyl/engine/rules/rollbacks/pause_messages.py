@@ -1,0 +1,140 @@
+"""Word the warnings and errors about a rollback, and about the pause that it starts.
+
+After a rollback of `prod` from v2 to v1, the next merge's job stops with `PausedRun`. Its fix, from `resume_step`,
+advises merging a fix or a revert. A *step* is such a sentence of advice.
+
+A `Sentence` is a `str` that remembers its parts, so that a report can reword them. A `Phrase` is a part with a default
+text, which JSON uses. It may have another text `for_people`, and a third for a GitHub job, `in_workflow`.
+"""
+
+from collections.abc import Sequence
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import CommandLine, Phrase, Sentence, command
+from nyl.core.text import enumerated
+from nyl.engine.rules.advice.repeat_commands import rollback_range
+from nyl.project.resources import Environment, EnvironmentSource
+from nyl.state.model.documents import Pause
+
+# These phrases are public so that the report of a GitHub job can recognize and reword them.
+APPROVE_JOB = Phrase("approve it as that job's summary explains")
+RERUN_JOBS = Phrase("choose `Re-run all jobs`")
+"""How to plan again in a workflow. The report of a rollback rewords this, because a rollback must be started again."""
+
+_APPROVAL_RESUMES = Phrase(
+    "", in_workflow="Approving this deployment ends the rollback, so approve it only if it includes a fix or a revert. "
+)
+
+
+class PausedRun(NylError):
+    """Stops a reconcile that would deploy `commit` during a `pause`. `retry` is its command with --end-rollback."""
+
+    def __init__(self, environment: Environment, pause: Pause, commit: str, retry: CommandLine) -> None:
+        name = environment.name
+        effect = "Its deployments are paused to keep that rollback, so this run made no changes there."
+        fix = resume_step(environment, retry)
+        if environment.source.promotion_path:
+            again = Sentence("; to deploy the version that was rolled back, run ", retry)
+            fix = Sentence(fix, Phrase(again, in_workflow=""))
+        super().__init__(Code.ENVIRONMENT_PAUSED, f"{describe_rollback(name, pause)} {effect}", fix, environment=name)
+        self.pause = pause
+        self.commit = commit
+
+
+def pause_warning(environment: str, pause: Pause, fix: str, *, undoes_rollback: bool = False) -> Diagnostic:
+    """Warn that an environment is paused. If a plan `undoes_rollback`, a workflow also cautions the plan's reviewer."""
+    caution = _APPROVAL_RESUMES if undoes_rollback else ""
+    message = Sentence(caution, describe_rollback(environment, pause), " Its deployments are paused.")
+    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment)
+
+
+def unfinished_warning(environment: Environment, pause: Pause, unrestored: Sequence[str]) -> Diagnostic:
+    """Warn that a rollback has left units behind. The report's `Incident` has the command that finishes it."""
+    name = environment.name
+    message = (
+        f"The rollback of {name} from {pause.removed_commit[:12]} to {pause.restored_commit[:12]} has not restored "
+        f"{enumerated(unrestored)}. Its deployments are paused, and this status compares with the restored commit."
+    )
+    fix = f"finish the rollback, then {source_step(environment.source)}"
+    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, name)
+
+
+def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
+    """Build the warning of a plan that would start a pause."""
+    name = environment.name
+    message = f"This plan rolls {name} back from {pause.removed_commit[:12]}. Applying it pauses later deployments."
+    fix = f"after the rollback, {source_step(environment.source)}"
+    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, name)
+
+
+def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = None) -> Diagnostic:
+    """Warn that a run ends a pause. To offer `nyl rollback` in the fix, pass the commit that the run has `deployed`."""
+    return Diagnostic(
+        Code.ENVIRONMENT_RESUMED,
+        f"{describe_rollback(environment, pause)} This run ends the rollback, and automatic deployments resume.",
+        Sentence("if this commit is still broken, roll back again", _how_to_roll_back(environment, pause, deployed)),
+        Severity.WARNING,
+        environment,
+    )
+
+
+def _how_to_roll_back(environment: str, pause: Pause, deployed: str | None) -> Phrase:
+    """Return the end of the advice to roll back again: " with <command>", or "" in a workflow."""
+    # `current_commit` is the commit that all units ran during the pause. It differs from the restored commit after a
+    # hotfix, or after a rollback of only some units. No command is offered then, as it would not restore that state.
+    all_units_ran_restored_commit = pause.current_commit == pause.restored_commit
+    if not all_units_ran_restored_commit:
+        return Phrase("", in_workflow="")
+    restored = pause.restored_commit[:12]
+    reconcile = command("reconcile", environment, source=restored, no_destroy=True)
+    if not deployed:
+        return Phrase(f" with {reconcile}", in_workflow="")
+    rollback = command("rollback", environment, revision=rollback_range(restored, deployed))
+    return Phrase(f" with {reconcile}", for_people=f" with {rollback}", in_workflow="")
+
+
+def overtaken_error(environment: str, planned_against: str, deployed: str) -> NylError:
+    """Build the error of a rollback that was approved too late, after another commit had been `deployed`."""
+    return NylError(
+        Code.SOURCE_SUPERSEDED,
+        f"{environment} was at commit {planned_against[:12]} when this run was planned, but {deployed[:12]} has been "
+        "deployed since. This run made no changes.",
+        Sentence("if you still want to replace that commit, ", RERUN_JOBS, " and review the new plan"),
+        environment=environment,
+    )
+
+
+def source_step(source: EnvironmentSource) -> str:
+    """Advise getting a fix or a revert into the environment's source: its promotion path, pinned commit or branch."""
+    if source.promotion_path:
+        return "promote a fix or a revert"
+    if source.commit:
+        return "pin a fix or a revert in `source.commit`"
+    return "merge a fix or a revert"
+
+
+def resume_step(environment: Environment, retry: CommandLine | None = None, *, is_plan: bool = False) -> str:
+    """Return how to end a pause. For an environment that follows a branch, the step reads:
+
+    In a terminal:   merge a fix or a revert, then run `nyl reconcile -e prod --end-rollback`
+    In a workflow:   merge a fix or a revert; if its job stops, approve it as that job's summary explains
+
+    `retry` replaces that command.
+    """
+    step = source_step(environment.source)
+    if environment.source.promotion_path:
+        return f"{step}, and deploy that promotion"
+    approval = Sentence("; if its job stops, ", APPROVE_JOB)
+    if is_plan:
+        approval = Sentence(
+            approval, "; a required reviewer who approves a later job of this run also ends the rollback"
+        )
+    reconcile = retry or command("reconcile", environment.name, end_rollback=True)
+    return Sentence(step, Phrase(Sentence(", then run ", reconcile), in_workflow=approval))
+
+
+def describe_rollback(environment: str, pause: Pause) -> str:
+    """Say who rolled an environment back, when, and between which commits."""
+    commits = f"from {pause.removed_commit[:12]} to {pause.restored_commit[:12]}"
+    return f"{environment} was rolled back {commits} by {pause.by} at {pause.at.iso_seconds()}."
