@@ -4,13 +4,17 @@ import re
 from collections import Counter
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 
 
-def test_every_named_module_exists():
-    paths = re.findall(r"`(\w+/[\w/]+\.(?:py|json))`", (ROOT / "ARCHITECTURE.md").read_text("utf-8"))
+@pytest.mark.parametrize("page", ["ARCHITECTURE.md", "CONTRIBUTING.md"])
+def test_every_named_module_exists(page):
+    paths = re.findall(r"`(\w+/[\w/]+\.(?:py|json))`", (ROOT / page).read_text("utf-8"))
     assert paths
-    assert [path for path in paths if not ((ROOT / "nyl" / path).is_file() or (ROOT / path).is_file())] == []
+    folders = (ROOT, ROOT / "nyl", ROOT / "nyl/engine/removal")
+    assert [path for path in paths if not any((folder / path).is_file() for folder in folders)] == []
 
 
 def test_every_module_that_an_engine_package_names_exists():
