@@ -173,7 +173,7 @@ class _Removal(TeardownRun):
             removals,
             ledger,
             corrected=self._corrected_by_source,
-            complete_removal=None if allow_incomplete else self._continuation,
+            rerun_if_incomplete=None if allow_incomplete else self._continuation,
         )
         assert runner.preview is not None
         permissions = TeardownPermissions(

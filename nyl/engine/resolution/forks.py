@@ -88,14 +88,14 @@ class Forks:
         """Return whether neither the source commit nor a recorded one contains the other, as with a hotfix."""
         return self._fork(recorded).relation is Relation.DIVERGED
 
-    def keeps(self, document: DesiredUnit, recorded: str, *, is_forward_only: bool) -> bool:
+    def keeps(self, document: DesiredUnit, recorded: str, *, must_not_repeat: bool) -> bool:
         """Return whether a unit that the source commit lacks must stay. The commit `recorded` declares the unit.
 
         A hotfix keeps the units that it did not remove itself. A rollback keeps only those that must not run twice.
         """
         fork = self._fork(recorded)
         has_removed = partial(self._source_removed, document, fork.bases)
-        return keeps_unit(fork.relation, has_removed, is_forward_only=is_forward_only)
+        return keeps_unit(fork.relation, has_removed, must_not_repeat=must_not_repeat)
 
     def removes(self, document: DesiredUnit, recorded: str) -> bool:
         """Return whether the source has removed a unit that an earlier run kept. `recorded` declares that unit."""

@@ -108,7 +108,7 @@ def test_only_an_ancestor_rolls_back_a_removal(commits, forks, source, recorded,
 def test_a_hotfix_tears_down_only_a_unit_that_it_has_removed(commits, forks, source, name, is_removed):
     found = forks(source)
     assert found.removes(desired(name), commits["v2"]) is is_removed
-    assert found.keeps(desired(name), commits["v2"], is_forward_only=False) is not is_removed
+    assert found.keeps(desired(name), commits["v2"], must_not_repeat=False) is not is_removed
 
 
 @table(

@@ -477,7 +477,7 @@ class ReconcileRun(Run):
         self, work: _Resolved, executor: UnitExecutor, review: ReviewDeletion | None, approved: Mapping[str, Consent]
     ) -> TeardownAgenda:
         ledger = work.resolver.ledger
-        runner = teardown_runner(executor, work.removals, ledger, corrected={}, complete_removal=None)
+        runner = teardown_runner(executor, work.removals, ledger, rerun_if_incomplete=None)
         checks = declared_checks(
             self._invocation.states,
             self._prepared,

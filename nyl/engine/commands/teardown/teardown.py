@@ -162,11 +162,11 @@ class TeardownRun(Run):
             stops_at_waits=request.fail_fast,
         )
 
-        # A preview releases a script whose teardown might destroy another environment's resources. With --all, that is
-        # an error if the script may also have resources of its own, and the error suggests repeating this command.
+        # In a preview, nyl skips the teardown of a script that might destroy another environment's resources. With
+        # --all, that is an error if the script may also have resources of its own. The error suggests `rerun_command`.
         must_leave_nothing = request.everything and not request.allow_incomplete
-        complete_removal = self._continuation if must_leave_nothing else None
-        runner = teardown_runner(executor, removals, ledger, corrected={}, complete_removal=complete_removal)
+        rerun_command = self._continuation if must_leave_nothing else None
+        runner = teardown_runner(executor, removals, ledger, rerun_if_incomplete=rerun_command)
         states = self._invocation.states
         checks = teardown_requests.checks_for_request(states, self._environment, ledger, permissions, runner)
         self._agenda = TeardownAgenda(Teardowns(removals, checks, ledger, only=self._units), runner)

@@ -62,7 +62,7 @@ def check_removals(
     `forks` finds out whether the source commit is a hotfix or a rollback. If it is None, no unit is spared.
     """
     stored = ledger.documents
-    leaving = _leaving_units(prepared, ledger, forks)
+    leaving = _undecided_leaving_units(prepared, ledger, forks)
     if not leaving:
         return CheckedRemovals()
     drivers = RecordedDrivers(workspace.recorded_driver)
@@ -72,7 +72,8 @@ def check_removals(
     warnings = []
     for name, document in leaving.items():
         updated = document
-        # A tombstone is in `leaving` only if the source commit has removed it on purpose, so do not spare it again.
+        # An earlier run may have spared the unit. It is checked again only once a commit has removed it on purpose,
+        # and must then not be spared a second time.
         may_spare = not is_tombstone(stored[name])
         if may_spare and forks is not None and _should_spare(prepared, ledger, forks, drivers, document, leaving):
             declaring_commit = _declaring_commit(ledger, document)
@@ -87,7 +88,9 @@ def check_removals(
     return CheckedRemovals(Edits(edited), tuple(warnings), rolled_back)
 
 
-def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks | None) -> dict[str, DesiredUnit]:
+def _undecided_leaving_units(
+    prepared: PreparedEnvironment, ledger: Ledger, forks: Forks | None
+) -> dict[str, DesiredUnit]:
     """Return the leaving units, except those that are held or whose deletion policy is final."""
     leaving = {}
     for name, document in ledger.documents.items():
@@ -135,12 +138,18 @@ def _should_spare(
     # If an earlier run of this commit marked the unit as deleting, keep that decision, which saves a fetch.
     if document.deletion is not None and deployed_commit(ledger) == prepared.source.commit:
         return False
-    driver = drivers.driver_of(document.unit)
-    # A leaving unit has no declared spec, so only its recorded one can set `forwardOnly`.
-    has_forward_only = forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
-    must_not_repeat = has_forward_only or _has_lasting_result(ledger, drivers, document, leaving)
+    is_migration = _has_run_as_forward_only(ledger, drivers, document)
+    must_not_repeat = is_migration or _has_lasting_result(ledger, drivers, document, leaving)
     # A hotfix spares any unit that was added after it branched off. A rollback spares one only if it must not repeat.
-    return forks.keeps(document, _declaring_commit(ledger, document), is_forward_only=must_not_repeat)
+    return forks.keeps(document, _declaring_commit(ledger, document), must_not_repeat=must_not_repeat)
+
+
+def _has_run_as_forward_only(ledger: Ledger, drivers: RecordedDrivers, document: DesiredUnit) -> bool:
+    observed = ledger.observed_of(document.unit.name)
+    driver = drivers.driver_of(document.unit)
+    # This returns the commit of the receipt, but only of a unit with `forwardOnly`. A leaving unit has no declared
+    # spec, so only its recorded one can set that field.
+    return forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
 
 
 def _has_lasting_result(
@@ -148,8 +157,8 @@ def _has_lasting_result(
 ) -> bool:
     """Return whether a script may be a one-off whose work remains after its removal.
 
-    Without its receipt, the next release would run it again. That is right only if a teardown undoes its work: its own,
-    or that of a leaving producer, such as the database that it has filled.
+    If nyl forgot its receipt, the script would run again once a later commit declares it. A second run is right only if
+    a teardown undoes the first: the script's own, or that of a leaving producer, such as the database that it filled.
     """
     name = document.unit.name
     if not may_be_migration(traits_of(document.unit), document.spec) or ledger.receipt_of(name) is None:
@@ -164,7 +173,8 @@ def _has_lasting_result(
         is_kept = policy_of(each.resolved_spec) is DeletionPolicy.RETAIN or is_forward_only(each.spec)
         return drivers.tears_down(each) and not is_kept
 
-    return not any(is_torn_down(leaving[each]) for each in reachable(name, leaving_producers))
+    script_and_producers = reachable(name, leaving_producers)
+    return not any(is_torn_down(leaving[each]) for each in script_and_producers)
 
 
 def _declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:

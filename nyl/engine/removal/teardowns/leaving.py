@@ -128,7 +128,8 @@ def mark_for_request(
 
     The mark normally includes a *request*, which records who ran the command and lets the teardown proceed. Without a
     request, the unit waits for `nyl teardown --unit`. --all leaves the request out if the teardown may destroy another
-    unit's resources: for a unit with a `successor`, and for a script that never succeeded.
+    unit's resources: for a script that never succeeded, and for a unit with a `successor`. That is a unit which shares
+    its resources, and the caller looks for one only with --all.
     """
     recorded = ledger.desired_of(name)
     assert recorded is not None

@@ -76,7 +76,7 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
 
     This repairs a broken teardown. The declaration may be wrong too, so it is not stored in the state.
     """
-    complete_removal: CommandLine | None
+    rerun_if_incomplete: CommandLine | None
     """The running command, such as `nyl preview down`, if it must leave no resources behind.
 
     An error's fix tells the user to repeat this command. With None, no unit is doubtful.
@@ -192,7 +192,7 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
 
     def _doubt_error(self, recorded: DesiredUnit, reason: str) -> NylError | None:
         """Return the error that prevents the removal, if skipping a teardown may leave the preview's resources."""
-        if self.complete_removal is None:
+        if self.rerun_if_incomplete is None:
             return None
         # Scripts that look shared may still select the preview's resources with a variable, such as NYL_ENVIRONMENT.
         owner = self._declared_owner(self._teardown_with_files(recorded, recorded.unit))
@@ -210,7 +210,7 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
             preview_command("down", unit.environment).with_options(source="HEAD"),
             "; if they are shared, run ",
             # Keep the running command's --source. Otherwise, units with claims only in that commit are released too.
-            self.complete_removal.with_options(allow_incomplete=True),
+            self.rerun_if_incomplete.with_options(allow_incomplete=True),
         )
         return NylError(Code.TEARDOWN_INCOMPLETE, message, fix)
 

@@ -85,6 +85,7 @@ class Protection:
         name = document.unit.name
         # A unit is created again after its teardown if it is still declared, as in `nyl teardown --unit`.
         is_recreated = may_be_recreated(document, self._owned)
+        leaving_protectors = self.protectors.producers_of.keys()  # They leave, but keep their records.
         found = []
         for consumer_name in sorted(self.graph.consumers[name] - self.graph.leaving):
             consumer = self._ledger.desired_of(consumer_name)
@@ -92,7 +93,7 @@ class Protection:
                 continue
             if keeps_only_receipt(consumer, self._drivers):  # the tombstone of a pass-through unit
                 continue
-            is_protector = consumer_name in self.protectors.producers_of
+            is_protector = consumer_name in leaving_protectors
             # `ready` stays recorded only for `data`, which is reported instead.
             if is_protector and self._retention.is_pass_through(consumer_name):
                 continue

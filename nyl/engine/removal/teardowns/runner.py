@@ -43,10 +43,10 @@ def teardown_runner(
     removals: Removals,
     ledger: Ledger,
     *,
-    corrected: Mapping[str, DesiredUnit],
-    complete_removal: CommandLine | None,
+    rerun_if_incomplete: CommandLine | None,
+    corrected: Mapping[str, DesiredUnit] | None = None,
 ) -> TeardownRunner:
-    """Return a run's runner. `corrected` and `complete_removal` apply only to a preview; see `PreviewTeardowns`."""
+    """Return a run's runner. The last two arguments apply only to a preview; see `PreviewTeardowns`."""
     from nyl.engine.execution.drivers.new_claims import ClaimFinder
 
     find_claims = ClaimFinder(executor, removals.facts.source_commit)
@@ -54,5 +54,5 @@ def teardown_runner(
         return TeardownRunner(executor.recorded.read, executor.tear_down, executor.claims, find_claims, preview=None)
     from nyl.engine.removal.teardowns.previews import PreviewTeardowns
 
-    preview = PreviewTeardowns(executor, ledger.observed_of, corrected, complete_removal)
+    preview = PreviewTeardowns(executor, ledger.observed_of, corrected or {}, rerun_if_incomplete)
     return TeardownRunner(preview.read, preview.tear_down, executor.claims, find_claims, preview)

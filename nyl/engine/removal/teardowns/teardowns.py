@@ -33,7 +33,11 @@ from nyl.engine.rules.removal.teardown import READY_OR_UNAPPROVED, TeardownDecis
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit
 
-_NEEDS_NO_TEARDOWN = (TeardownStatus.RETAIN, TeardownStatus.RELEASE, TeardownStatus.PROTECTS_PRODUCERS)
+_NEEDS_NO_TEARDOWN = (
+    TeardownStatus.RETAIN,  # The unit becomes a tombstone.
+    TeardownStatus.RELEASE,  # nyl forgets the unit.
+    TeardownStatus.PROTECTS_PRODUCERS,  # The unit keeps its resources and its record, which protects its producers.
+)
 
 _Unfinished = dict[str, frozenset[str]]
 """Unit -> the unfinished teardowns for which its producers must wait: its own, or else those of its consumers.
@@ -77,7 +81,10 @@ class Teardowns:
         return self.record.decisions
 
     def decide_and_apply_one(self, name: str) -> bool:
-        """Decide on one unit again, after `decide_and_apply`. Return whether it turned out to need no teardown."""
+        """Decide on one unit again, after `decide_and_apply`. Return whether it turned out to need no teardown.
+
+        A unit behind an unfinished teardown is BEHIND here. The run's last `decide_and_apply` reports it as WAITING.
+        """
         return self._decide_and_apply(name, unfinished={})
 
     def unblock_producers(self, name: str) -> list[str]:
@@ -117,15 +124,21 @@ class Teardowns:
         return Protection(self.removals, self.checks, self.ledger, producers, effects)
 
     def _check_effect(self, document: DesiredUnit) -> LeavingEffect:
-        """Return whether a unit is to be torn down, retained or released. Report a preview's script that cannot be."""
+        """Return whether a unit is to be torn down, retained or released.
+
+        A preview's script may name the resources of an environment such as `dev`, which its teardown would destroy.
+        Such a script is released instead, with a warning.
+        """
         effect = self.decider.effect_of(document)
         preview = self.checks.preview
         if effect is not LeavingEffect.TEARDOWN or preview is None:
             return effect
-        # A preview's script may name the resources of an environment such as `dev`, which its teardown would destroy.
         sharing = preview.check_sharing(document)
-        if sharing.doubt is not None:  # The script may also have resources of its own, so it must not be released.
+        if sharing.doubt is not None:
+            # The script may also have resources of its own, which a release would leave behind. Its teardown is
+            # refused with this error.
             self.record.doubtful[document.unit.name] = sharing.doubt
+            return effect
         if sharing.release_warning is None:
             return effect
         preview.warn(sharing.release_warning)
@@ -154,7 +167,8 @@ class Teardowns:
         return decided.decision.status in _NEEDS_NO_TEARDOWN
 
     def _decide(self, unit: LeavingUnit) -> DecidedUnit:
-        # The decider knows nothing of missing files or refused claims, and would call such a unit READY again.
+        # The agenda records an error if it cannot start a READY teardown, for example because its deployed commit is
+        # gone. The decider does not check that, and would call the unit READY again.
         earlier_error = self.record.errors.get(unit.document.unit.name)
         if earlier_error is not None:
             return DecidedUnit(broken_decision(earlier_error))

@@ -24,7 +24,7 @@ class Relation(Enum):
     """The recorded commit or its history is unavailable."""
 
 
-def keeps_unit(relation: Relation, has_removed: Callable[[], bool], *, is_forward_only: bool) -> bool:
+def keeps_unit(relation: Relation, has_removed: Callable[[], bool], *, must_not_repeat: bool) -> bool:
     """Return whether a deployed unit that the source commit lacks is spared instead of torn down.
 
     `has_removed` returns whether the source commit's own branch, such as a hotfix, had the unit and then removed it.
@@ -33,7 +33,7 @@ def keeps_unit(relation: Relation, has_removed: Callable[[], bool], *, is_forwar
         return False
     # Deploying an ancestor is a deliberate rollback, which spares only migrations and other one-off scripts.
     if relation is Relation.OLDER:
-        return is_forward_only
+        return must_not_repeat
     # A hotfix must not undo the changes that it merely lacks. An unknown history is treated the same way.
     return not has_removed()
 

@@ -104,7 +104,7 @@ def test_a_field_in_its_earlier_version_is_a_missing_change(
 def test_a_unit_is_kept_unless_the_source_asks_for_its_change(
     relation: Relation, is_changed: bool, is_forward_only: bool, expected: bool
 ) -> None:
-    assert keeps_unit(relation, lambda: is_changed, is_forward_only=is_forward_only) is expected
+    assert keeps_unit(relation, lambda: is_changed, must_not_repeat=is_forward_only) is expected
 
 
 @pytest.mark.parametrize(
