@@ -8,8 +8,8 @@ A tool inherits only a few variables, such as PATH, from the *runner* on which n
       values: {STAGE: dev}
       secrets: {PGPASSWORD: db-password}    # `db-password` is the secret's key in the secrets provider
 
-1. `check_admission` checks these requests against the allow list in the Environment's `spec.admission`.
-2. `admit_unit` collects the values before the unit starts, and lists those that are missing.
+`allow_lists.py` has checked these requests against the Environment's `spec.admission`. `admit_unit` collects the values
+before the unit starts, and lists those that are missing.
 
 A driver can also read secrets itself, without a variable. `secret_keys` lists these `driver_keys`.
 
@@ -28,10 +28,8 @@ from typing import Any, cast
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.project.resources import Admission
 from nyl.project.runner_settings import CREDENTIAL_NAME
 from nyl.project.secrets import SecretsProvider, VariableSecrets, how_to_set
-from nyl.project.units import RenderedUnit
 from nyl.units.driver import Driver, ReceiptFacts, UsesSecrets
 from nyl.units.machine import proxy_credentials
 from nyl.units.outcomes import Failed, FailureCategory
@@ -156,7 +154,7 @@ def admit(
     An entry of `values` overrides the runner's variable, and None unsets it. An empty secret is missing unless its key
     is in `allow_empty`, because CI systems pass an undefined secret as an empty string.
     """
-    required = [entry for entry in passthrough if not _is_pattern(entry)]
+    required = [entry for entry in passthrough if not is_pattern(entry)]
     unset = [name for name in required if name not in environ and name not in values]
     missing = [f"environment variable {name} is not set on the runner" for name in unset]
 
@@ -221,9 +219,9 @@ def withheld_secrets(
     """
     expected = receipt.secret_variables if receipt else None
     if expected is None:
-        expected = tuple(name for name in declared if _matches_any(spec.get("env", {}).get("passthrough", ()), name))
+        expected = tuple(name for name in declared if matches_any(spec.get("env", {}).get("passthrough", ()), name))
     withheld = environ.get(WITHHELD_VARIABLES, "").split()
-    lacking = (name for name in expected if _matches_any(withheld, name) and not environ.get(name))
+    lacking = (name for name in expected if matches_any(withheld, name) and not environ.get(name))
     return requested_variables(spec, lacking)
 
 
@@ -238,7 +236,7 @@ def explain_withheld(failed: Failed, spec: Mapping[str, Any], environ: Mapping[s
     for name in withheld:
         if name == "*":
             names.append("secrets")
-        elif _matches_any(requested, name):
+        elif matches_any(requested, name):
             names.append(name)
     if not names or failed.category is not FailureCategory.EXECUTION:
         return failed
@@ -260,14 +258,15 @@ def _account_name() -> str:
         return str(os.getuid())
 
 
-def _is_pattern(entry: str) -> bool:
+def is_pattern(entry: str) -> bool:
+    """Return whether an entry of `env.passthrough` or `env.optional` is a pattern, such as `AWS_*`."""
     return "*" in entry
 
 
 def _selected_variables(entry: str, environ: Mapping[str, str]) -> list[str]:
-    if not _is_pattern(entry):
+    if not is_pattern(entry):
         return [entry] if entry in environ else []
-    return [name for name in environ if fnmatchcase(name, entry) and not _matches_any(_BY_NAME_ONLY, name)]
+    return [name for name in environ if fnmatchcase(name, entry) and not matches_any(_BY_NAME_ONLY, name)]
 
 
 def as_string(value: Any) -> str:
@@ -275,33 +274,6 @@ def as_string(value: Any) -> str:
     if isinstance(value, str):
         return value
     return json.dumps(value, ensure_ascii=False, sort_keys=True, separators=(",", ":"))
-
-
-def check_admission(
-    unit: RenderedUnit, environment: str, admission: Admission, driver_keys: Collection[str] = ()
-) -> NylError | None:
-    """Return an error if the Environment does not allow a unit's variables or secrets, or its `driver_keys`."""
-    env = {**unit.spec.get("env", {}), "passthrough": unit.passthrough, "secrets": unit.secrets}
-    denied = denied_requests({"env": env}, admission, driver_keys)
-    if not denied:
-        return None
-    return NylError(
-        Code.ADMISSION_DENIED,
-        f"Unit {unit.name} requests {', '.join(denied)}, which environment {environment} does not allow.",
-        f"remove it from the unit, or add it to `spec.admission` in environment {environment}",
-        environment=environment,
-        unit=unit.name,
-        location=unit.location,
-    )
-
-
-def denied_requests(spec: Mapping[str, Any], admission: Admission, driver_keys: Collection[str] = ()) -> list[str]:
-    """List the variables and secrets in a spec's `env`, and the `driver_keys`, that `admission` does not allow."""
-    env = spec.get("env", {})
-    entries = (*env.get("passthrough", ()), *env.get("optional", ()))
-    secrets = env.get("secrets", {}).values()
-    denied = [f"variable {entry}" for entry in entries if not covers(admission.passthrough, entry)]
-    return denied + [f"secret {key}" for key in (*secrets, *driver_keys) if not _matches_any(admission.secrets, key)]
 
 
 def _read_secrets(keys: Sequence[str], provider: SecretsProvider) -> tuple[Mapping[str, str], list[str]]:
@@ -343,13 +315,6 @@ def _is_credential(name: str, value: str) -> bool:
     return bool(CREDENTIAL_NAME.search(name)) and len(value) >= _SHORTEST_CREDENTIAL and not value.startswith("/")
 
 
-def covers(globs: Sequence[str], entry: str) -> bool:
-    """Return whether the globs allow every variable that an entry can match: `AWS_*` covers `AWS_SSO_*`."""
-    if _is_pattern(entry):
-        # `?` and `[...]` would match the entry's `*` as a single character.
-        globs = [glob for glob in globs if "?" not in glob and "[" not in glob]
-    return _matches_any(globs, entry)
-
-
-def _matches_any(globs: Sequence[str], name: str) -> bool:
+def matches_any(globs: Sequence[str], name: str) -> bool:
+    """Return whether a name matches one of the globs. The comparison is case-sensitive."""
     return any(fnmatchcase(name, glob) for glob in globs)

@@ -14,7 +14,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from nyl.units.admission import covers
+from nyl.units.allow_lists import covers
 from nyl.units.withheld import Withheld, runner_variables
 
 STAND_IN = "withheld-by-nyl"

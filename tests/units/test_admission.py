@@ -11,7 +11,8 @@ from nyl.core.structs import replace
 from nyl.project.resources import Admission
 from nyl.project.secrets import VariableSecrets
 from nyl.project.units import RenderedUnit
-from nyl.units.admission import admit, admit_unit, check_admission, explain_withheld
+from nyl.units.admission import admit, admit_unit, explain_withheld
+from nyl.units.allow_lists import check_admission
 from nyl.units.outcomes import Failed, FailureCategory
 
 RUNNER = {"PATH": "/bin", "HOME": "/home/u", "LANG": "de_DE", "REGION": "eu", "GIT_DIR": "/x", "TF_LOG": "trace"}

@@ -22,7 +22,7 @@ from nyl.engine.prepare.states.environment_lookup import environment_named, stat
 from nyl.engine.rules.promotions.stages import environment_pipelines
 from nyl.git.history import precedes
 from nyl.state.model.commit_message import OPERATION, SOURCE_COMMIT
-from nyl.state.model.renaming import environment_names
+from nyl.state.model.former_names import environment_names
 from nyl.state.storage.history import transitions
 
 

@@ -7,7 +7,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.engine.model.results import EnvironmentReport, Result
 from nyl.engine.prepare.states.states import States
 from nyl.state.model.documents import LifecycleState
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 from nyl.state.model.snapshot import StateSnapshot
 
 

@@ -21,9 +21,9 @@ from nyl.engine.rules.promotions.attestations import tested_units
 from nyl.engine.rules.promotions.standing_failures import CommitResult
 from nyl.state.model.attestations import ENVIRONMENT_SCOPE, Attestation, AttestationResult
 from nyl.state.model.commit_message import ENVIRONMENT, OPERATION, READ_DESIRED, SOURCE_COMMIT
+from nyl.state.model.former_names import environment_names
 from nyl.state.model.lease import recorded_runs
 from nyl.state.model.promotions import FailureSummary, PromotionRecord, SummarizedAttestation
-from nyl.state.model.renaming import environment_names
 from nyl.state.storage import codec
 
 _CHECKPOINT_POSITION = -1

@@ -30,7 +30,7 @@ from nyl.engine.rules.executions.drift import DRIFTED
 from nyl.engine.rules.promotions.attestation_status import document_reports, environment_attestation_names
 from nyl.engine.rules.removal.lifecycle import is_tombstone
 from nyl.project.resources import Environment
-from nyl.state.model import renaming
+from nyl.state.model import former_names
 from nyl.state.model.attestations import (
     ENVIRONMENT_SCOPE,
     Attestation,
@@ -128,7 +128,7 @@ class SettledVersions:
         summary = parse_transition(self.reader.access.message(revision.commit)).summary
         entry = summary.get("attestation", {})
         # Other environments, and other projects with the same environment name, may share the ref.
-        is_this_environment = revision.trailers.get(ENVIRONMENT) in renaming.environment_names(self.snapshot.record)
+        is_this_environment = revision.trailers.get(ENVIRONMENT) in former_names.environment_names(self.snapshot.record)
         is_only_in_message = "at" in entry  # a result that is stored in a file has its time there
         if not (is_this_environment and is_only_in_message and entry.get("directory", "") == revision.paths.path):
             return None

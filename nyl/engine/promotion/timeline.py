@@ -18,8 +18,8 @@ from nyl.git.shallow import stored_parents
 from nyl.state.model.commit_message import ENVIRONMENT, EVALUATED_AT, OPERATION, parse_transition
 from nyl.state.model.coordination import stored_location
 from nyl.state.model.documents import Data, ObservedUnit
+from nyl.state.model.former_names import environment_names
 from nyl.state.model.paths import FileRole, StatePaths
-from nyl.state.model.renaming import environment_names
 from nyl.state.storage import codec
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.codec import Codec, Origin

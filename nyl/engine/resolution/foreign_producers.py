@@ -41,7 +41,7 @@ from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit, FormerUnit, LifecycleState
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 from nyl.state.model.snapshot import StateSnapshot
 
 _ERRORS_BEFORE_STATE_MOVE = (Code.STATE_MISSING, Code.STATE_FOREIGN)

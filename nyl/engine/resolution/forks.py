@@ -39,7 +39,7 @@ from nyl.engine.rules.runs.ledger import Ledger
 from nyl.git.history import is_known_ancestor, precedes, search_history
 from nyl.git.merges import combined_merge_bases
 from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity
-from nyl.state.model.renaming import environment_names, former_names
+from nyl.state.model.former_names import environment_names, former_names
 from nyl.state.store import StateStore
 
 

@@ -22,7 +22,7 @@ from nyl.engine.rules.rollbacks.hotfix_edits import EditOutcome, Texts, compare,
 from nyl.git.history import fetch_between, precedes
 from nyl.git.merges import fetch_merge_base
 from nyl.git.partial_clones import fetch_trees
-from nyl.state.model.renaming import environment_names
+from nyl.state.model.former_names import environment_names
 from nyl.state.model.snapshot import StateSnapshot
 
 _FileKey = tuple[str, str]

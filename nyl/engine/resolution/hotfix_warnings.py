@@ -19,7 +19,7 @@ from nyl.engine.resolution.hotfix_comparison import HotfixComparison
 from nyl.engine.rules.rollbacks.hotfixes import goes_back
 from nyl.state.model.commit_message import has_source_override
 from nyl.state.model.documents import DesiredUnit
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
 

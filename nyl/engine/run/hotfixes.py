@@ -19,7 +19,7 @@ from nyl.engine.rules.resources.attempts import has_attempt, may_exist
 from nyl.engine.rules.rollbacks.hotfixes import LostHotfix, UnitOutcomes, lost_hotfixes
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit, SourceOverride
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 
 
 class Hotfixes(Struct, frozen=True):

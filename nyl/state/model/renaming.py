@@ -1,4 +1,4 @@
-"""Apply a unit's new name or environment to a state, and look up the earlier names of units and environments.
+"""Apply a unit's new name or environment to a state.
 
 Suppose that `db` is renamed to `database`. `Renaming("dev", {"db": "database"}).snapshot(state)` returns a copy of the
 state in which the unit's documents, and its consumers' references to it, have the new name. If a dead run's ref still
@@ -13,7 +13,6 @@ from typing import Any, TypeVar
 from msgspec import Struct
 
 from nyl.core.structs import replace
-from nyl.project.units import moved_from
 from nyl.state.model.documents import (
     Attempts,
     Data,
@@ -21,16 +20,13 @@ from nyl.state.model.documents import (
     ObservedUnit,
     Producer,
     Provenance,
-    StateRecord,
     UnitIdentity,
 )
+from nyl.state.model.former_names import former_names
 from nyl.state.model.snapshot import EvidenceRefs, RunRef, StateSnapshot
 
 _T = TypeVar("_T")
 _ProducerRecord = TypeVar("_ProducerRecord", Provenance, Producer)
-
-RENAMED = "renamed"
-"""The state.yaml event that records an environment's previous name."""
 
 
 class Renaming(Struct, frozen=True):
@@ -181,20 +177,3 @@ def _uids_by_name(ref: RunRef) -> dict[str, str]:
     uids = {producer.unit: producer.uid for producer in producers if producer.environment is None}
     uids |= {unit: document.unit.uid for unit, document in ref.desired.items() if document.unit.uid}
     return uids
-
-
-def former_names(document: DesiredUnit, name: str | None = None) -> tuple[str, ...]:
-    """Return a unit's earlier names, oldest first. If it is about to be renamed to `name`, its present name is one.
-
-    The recorded `spec.movedFrom` counts too. Earlier nyl releases stored nothing else, and it can list names under
-    which this environment never deployed the unit.
-    """
-    all_names = dict.fromkeys((*document.former_names, *moved_from(document.spec), document.unit.name))
-    current_name = name or document.unit.name
-    return tuple(other for other in all_names if other != current_name)
-
-
-def environment_names(record: StateRecord) -> frozenset[str]:
-    """Return an environment's current and previous names."""
-    previous = (str(event.get("environment")) for event in record.events if event.get("event") == RENAMED)
-    return frozenset((record.environment, *previous))

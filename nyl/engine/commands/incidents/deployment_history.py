@@ -55,8 +55,8 @@ from nyl.state.model.commit_message import (
     unit_results,
 )
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, ObservedUnit, Pause
+from nyl.state.model.former_names import environment_names
 from nyl.state.model.promotions import PromotionRecord
-from nyl.state.model.renaming import environment_names
 from nyl.state.storage import codec
 
 _SEARCHED_COMMITS = 500

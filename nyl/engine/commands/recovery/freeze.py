@@ -20,7 +20,7 @@ from nyl.engine.rules.rollbacks.remaining_stops import stops_after_unfreeze
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation
 from nyl.state.model.commit_message import OPERATION, VERSION
 from nyl.state.model.documents import Freeze
-from nyl.state.model.renaming import environment_names
+from nyl.state.model.former_names import environment_names
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.history import transitions
 

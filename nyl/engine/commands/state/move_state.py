@@ -31,7 +31,8 @@ from nyl.state.admin.local import check_published
 from nyl.state.admin.move import MoveCommit, copy_renamed, copy_state
 from nyl.state.init import location_record
 from nyl.state.model.commit_message import format_transition, with_trailers
-from nyl.state.model.renaming import RENAMED, Renaming
+from nyl.state.model.former_names import RENAMED
+from nyl.state.model.renaming import Renaming
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.writer import Committer
 from nyl.state.store import StateStore

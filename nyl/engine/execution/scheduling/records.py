@@ -38,7 +38,7 @@ from nyl.state.model.documents import (
     UnitIdentity,
     Work,
 )
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 from nyl.units.outcomes import Failed, Succeeded, Uncertain
 
 

@@ -9,7 +9,7 @@ from nyl.engine.prepare.repository.content import CommitContent
 from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, Policy
-from nyl.units.admission import denied_requests
+from nyl.units.allow_lists import denied_requests
 
 
 def policy_problems(

@@ -25,7 +25,7 @@ from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.git.history import search_history
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit, Producer
-from nyl.state.model.renaming import environment_names, former_names
+from nyl.state.model.former_names import environment_names, former_names
 from nyl.state.model.snapshot import StateSnapshot
 
 

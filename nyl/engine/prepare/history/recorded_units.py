@@ -39,7 +39,7 @@ from nyl.project.loading.discovery import Project
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import UnitDocument
 from nyl.state.model.documents import DesiredUnit, InputRecord
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 from nyl.units.driver import Driver
 from nyl.units.inputs import Inputs, SourceField
 from nyl.units.source_tree import SourceTree

@@ -34,7 +34,7 @@ from nyl.project.resources import Environment
 from nyl.project.templating.units import Rendering
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 
 SEARCH_DEPTH = 100
 """How many commits of one history are searched for a substitute for a lost commit."""

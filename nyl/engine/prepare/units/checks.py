@@ -36,7 +36,8 @@ from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.project.resources import Environment, PromotionPath
 from nyl.project.templating.units import check_moved_from
 from nyl.project.units import ApprovalBinding, DeletionPolicy, RenderedUnit, UnitAddress
-from nyl.units.admission import check_admission, secret_keys
+from nyl.units.admission import secret_keys
+from nyl.units.allow_lists import check_admission
 from nyl.units.completion import Expansion
 from nyl.units.driver import Capability, Driver
 

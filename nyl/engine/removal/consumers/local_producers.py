@@ -11,7 +11,7 @@ from nyl.engine.rules.removal.teardown_order import ProducersByUnit
 from nyl.engine.rules.resources.attempts import producers_of
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 
 WithUid = Callable[[Producer], Producer]
 """Adds the uid to a producer that has moved between environments, because its old address no longer finds it."""

@@ -23,7 +23,7 @@ from nyl.project.resources import Environment
 from nyl.project.units import DeletionPolicy
 from nyl.project.unreadable import Unreadable
 from nyl.state.model.documents import DesiredUnit, UnitIdentity
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 
 _HOW_TO_DISABLE = "declare it in a plain file with `enabled: false` and no template tags"
 

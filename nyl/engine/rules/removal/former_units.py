@@ -8,7 +8,7 @@ from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.traits import traits_of
 from nyl.engine.rules.removal.declarations import RecordedDrivers
 from nyl.state.model.documents import DesiredUnit, FormerUnit
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import RecoveryPolicy
 

@@ -33,8 +33,8 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.engine.model.traits import traits_of
 from nyl.state.model.documents import Attempts, Claims, Data, DesiredUnit, ObservedUnit, Producer, Receipt, Work
+from nyl.state.model.former_names import former_names
 from nyl.state.model.receipt_versions import allowed_empty_secrets
-from nyl.state.model.renaming import former_names
 from nyl.units.outcomes import FailureCategory
 
 TEARDOWN_INPUTS = ("teardown", "values", "env")

@@ -43,7 +43,7 @@ from nyl.engine.rules.resources.selecting_text import selecting_text
 from nyl.engine.rules.resources.twins import have_claims, strings
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
-from nyl.state.model.renaming import former_names
+from nyl.state.model.former_names import former_names
 from nyl.units.commands.steps import arguments, teardown_step
 
 

@@ -17,7 +17,7 @@ from nyl.engine.rules.removal.lifecycle import abandon_command, is_requested_or_
 from nyl.project.templating.units import move_error
 from nyl.project.units import RenderedUnit, moved_from
 from nyl.state.model.documents import ConditionState, DesiredUnit, LifecycleState, ObservedUnit
-from nyl.state.model.renaming import former_names as names_in_record
+from nyl.state.model.former_names import former_names as names_in_record
 from nyl.state.model.snapshot import RunRef, StateSnapshot
 
 NamesInHistory = Callable[[DesiredUnit], Set[str] | None]
