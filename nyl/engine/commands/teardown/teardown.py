@@ -5,9 +5,9 @@ teardown. It then tears `db` down as a reconcile would. If it cannot finish, the
 
 | The teardown | The mark | Next |
 | --- | --- | --- |
-| Waits for an approval or a hold | Is committed | A later reconcile finishes it, even without --allow-teardown |
+| Waits for an approval or a hold | Stays | A later reconcile finishes it, even without --allow-teardown |
 | Is *rejected*, for example by a policy | Is removed | `db` is as it was before the command |
-| Is cancelled or killed | Stays | It waits until a person continues it |
+| Is cancelled or killed | Stays | It waits for a person, who may have stopped it to save the unit |
 """
 
 import shlex
@@ -245,6 +245,7 @@ class TeardownRun(Run):
         warnings = list(forced_teardowns.request_warnings(teardowns.ledger, self._units))
         if not warnings:
             return
+        # The scheduler would start with this same call, which also releases the units that need no teardown.
         rejected = rejected_teardowns(teardowns.decide_and_apply())
         for warning in forced_teardowns.without_rejected(warnings, rejected):
             self._warnings.append(warning)
@@ -254,8 +255,8 @@ class TeardownRun(Run):
 
     def _unmark_rejected(self, teardowns: Teardowns, changes_before: Mapping[str, DesiredUnit]) -> None:
         """Remove the marks of rejected teardowns, because a later reconcile would otherwise start those teardowns."""
-        # A started teardown is rejected if a policy denies its plan, or if the unit does not receive a variable that
-        # the user has set. Without `TF_CLI_ARGS=-target=...`, for example, the teardown would destroy too much.
+        # A started teardown is rejected if a policy denies its plan. It is also rejected if the user has set a variable
+        # such as `TF_CLI_ARGS=-target=...`, but the unit does not request it, and so would destroy more than intended.
         rejected_after_start = [
             name for name, result in self._outcome.ended.items() if result.is_denied or result.is_stopped_by_variable
         ]

@@ -9,14 +9,15 @@ Suppose that `db` is leaving. The commit's author may not want a teardown, so be
 | The last declaration of `db` has Retain, even if it was never deployed | `db` gets Retain |
 | The source commit is a rollback, and a later commit gives `db` Retain | `db` gets Retain |
 | The source commit is a rollback, and `db` has `forwardOnly`, as a migration may | `db` is *spared* |
-| The source commit is a rollback, `db` may be a one-off script, and no teardown undoes its work | `db` is spared |
+| The source commit is a rollback, and `db` is a script whose work no teardown undoes | `db` is spared |
 | The source commit is a hotfix that branched off before `db` was added | `db` is spared |
 | Otherwise | `db` gets the policy of its last declaration |
 
 A spared unit becomes a tombstone, but its deletion policy does not change. The tombstone remembers the *declaring
 commit*, which is the last deployed commit known to declare the unit. Later runs compare their source commit with it.
 
-The *ledger* is the run's copy of nyl's state, and `prepared` is the environment as the source commit declares it.
+The *ledger* is the run's copy of nyl's state, and `prepared` is the environment as the source commit declares it. The
+*checkout* is the commit in which nyl was started. In a rollback, it is newer than the source commit.
 """
 
 from collections.abc import Collection, Mapping
@@ -138,8 +139,8 @@ def _should_spare(
     # If an earlier run of this commit marked the unit as deleting, keep that decision, which saves a fetch.
     if document.deletion is not None and deployed_commit(ledger) == prepared.source.commit:
         return False
-    is_migration = _has_run_as_forward_only(ledger, drivers, document)
-    must_not_repeat = is_migration or _has_lasting_result(ledger, drivers, document, leaving)
+    is_forward_only_unit = _has_run_as_forward_only(ledger, drivers, document)
+    must_not_repeat = is_forward_only_unit or _has_lasting_result(ledger, drivers, document, leaving)
     # A hotfix spares any unit that was added after it branched off. A rollback spares one only if it must not repeat.
     return forks.keeps(document, _declaring_commit(ledger, document), must_not_repeat=must_not_repeat)
 
@@ -147,8 +148,8 @@ def _should_spare(
 def _has_run_as_forward_only(ledger: Ledger, drivers: RecordedDrivers, document: DesiredUnit) -> bool:
     observed = ledger.observed_of(document.unit.name)
     driver = drivers.driver_of(document.unit)
-    # This returns the commit of the receipt, but only of a unit with `forwardOnly`. A leaving unit has no declared
-    # spec, so only its recorded one can set that field.
+    # `forward_only_commit` is None unless the unit has `forwardOnly` and has run. A leaving unit has no declared spec,
+    # so only its recorded one can set that field.
     return forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
 
 

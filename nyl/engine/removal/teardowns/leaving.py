@@ -127,9 +127,12 @@ def mark_for_request(
     """Return a unit's document, marked for `nyl teardown`.
 
     The mark normally includes a *request*, which records who ran the command and lets the teardown proceed. Without a
-    request, the unit waits for `nyl teardown --unit`. --all leaves the request out if the teardown may destroy another
-    unit's resources: for a script that never succeeded, and for a unit with a `successor`. That is a unit which shares
-    its resources, and the caller looks for one only with --all.
+    request, the unit waits for `nyl teardown --unit`.
+
+    --all leaves the request out if the teardown may destroy another unit's resources:
+
+    * The unit is a script that never succeeded.
+    * Another unit, its `successor`, has the same resources. Without --all, `successor` is always None.
     """
     recorded = ledger.desired_of(name)
     assert recorded is not None

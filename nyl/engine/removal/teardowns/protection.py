@@ -111,10 +111,10 @@ class Protection:
         other_environments = self._checks.other_environments
         found = list(other_environments.consumers(name))
         is_recreated = may_be_recreated(document, self._owned)
-        local_consumers = self._retention.reachable_via_pass_through(name, self.graph.consumers)
-        for pass_through in sorted(filter(self._retention.is_pass_through, local_consumers)):
+        reachable = self._retention.reachable_via_pass_through(name, self.graph.consumers)
+        for pass_through in sorted(filter(self._retention.is_pass_through, reachable)):
             for consumer in other_environments.persistent_consumers(pass_through, self._drivers):
-                # If the unit will be created again, only a tombstone stops its teardown, as in `local_consumers`.
+                # If the unit will be created again, a declared consumer can wait for it, but a tombstone cannot.
                 if consumer.is_tombstone_with_retain or not is_recreated:
                     found.append(consumer)
         return found

@@ -81,10 +81,8 @@ class Teardowns:
         return self.record.decisions
 
     def decide_and_apply_one(self, name: str) -> bool:
-        """Decide on one unit again, after `decide_and_apply`. Return whether it turned out to need no teardown.
-
-        A unit behind an unfinished teardown is BEHIND here. The run's last `decide_and_apply` reports it as WAITING.
-        """
+        """Decide on one unit again, after `decide_and_apply`. Return whether it turned out to need no teardown."""
+        # `unfinished` only explains a wait in the report, and the run's last `decide_and_apply` finds it again.
         return self._decide_and_apply(name, unfinished={})
 
     def unblock_producers(self, name: str) -> list[str]:
@@ -135,8 +133,8 @@ class Teardowns:
             return effect
         sharing = preview.check_sharing(document)
         if sharing.doubt is not None:
-            # The script may also have resources of its own, which a release would leave behind. Its teardown is
-            # refused with this error.
+            # The script may also have resources of its own, which a release would leave behind. `doubt` is the error
+            # with which `preview.read` later refuses its teardown, and the report needs it even if that never starts.
             self.record.doubtful[document.unit.name] = sharing.doubt
             return effect
         if sharing.release_warning is None:
