@@ -68,6 +68,7 @@ def _agenda(
 ) -> TeardownAgenda:
     checks = _with_fields(estate.checks(permissions), fields)
     runner = _with_fields(estate.runner(lambda *_: REMOVED), fields)
+    assert fields.keys() <= {*removals.__struct_fields__, *checks.__struct_fields__, *runner.__struct_fields__}
     return TeardownAgenda(Teardowns(removals, checks, ledger, only), runner)
 
 

@@ -74,7 +74,7 @@ from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.pauses import PauseChange, pause_change, replaced_commit
 from nyl.engine.run.resolving import read_rotations, resolve_environment
 from nyl.engine.run.restoring import with_restored_units
-from nyl.engine.run.reviews import reviews_of
+from nyl.engine.run.reviews import apply_reviews, reviews_of
 from nyl.engine.run.run import Run
 from nyl.engine.run.transaction import LeaseHook, Transaction
 from nyl.git.partial_clones import hand_over
@@ -467,11 +467,7 @@ class ReconcileRun(Run):
         reviews = reviews_of(
             self._workspace, work.own_inputs, work.resolver, work.removals.drivers, work.limits, newer_tip
         )
-        if not reviews.has_limits:
-            return None
-        work.resolver.review_forecasts_with(reviews.forecast)
-        work.resolver.review_with(reviews.execution)
-        return reviews.deletion
+        return apply_reviews(reviews, work.resolver)
 
     def _teardown_agenda(
         self, work: _Resolved, executor: UnitExecutor, review: ReviewDeletion | None, approved: Mapping[str, Consent]

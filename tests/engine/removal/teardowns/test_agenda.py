@@ -12,6 +12,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.scheduling.agenda import AnyOutcome, Ended, Unblocked
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.teardown_blockers import Consumer
+from nyl.engine.removal.teardowns import requests
 from nyl.engine.removal.teardowns.agenda import TeardownAgenda
 from nyl.engine.removal.teardowns.checks import exclusion_check
 from nyl.engine.removal.teardowns.previews import Sharing
@@ -246,10 +247,12 @@ def test_a_run_of_named_units_has_no_leaving_units(deletes: bool, names: list[st
     assert list(estate.removals(FACTS, deletes=deletes).leaving_units(estate.ledger())) == names
 
 
-def test_a_held_unit_leaves_once_it_is_disowned() -> None:
+def test_a_decommission_treats_a_held_twin_as_no_longer_declared(monkeypatch) -> None:
     estate = deployed(removable("a"), removable("b")).hold("a").hold("b")
-    removals = estate.removals(FACTS)
-    removals = replace(removals, owned={"b": removals.owned["b"]})
+    monkeypatch.setattr(requests, "recorded_drivers", lambda *_: RecordedDrivers(lambda _: COMMAND))
+    monkeypatch.setattr(requests, "find_protected_units", lambda *_: SimpleNamespace(policies={}, twins={"a": None}))
+    source = SimpleNamespace(name="dev", workspace=None, source_commit=None)
+    removals = requests.requested_removals(FACTS, estate.ledger(), source, source, SimpleNamespace(everything=True))
     assert list(removals.leaving_units(estate.ledger())) == ["a"]
 
 
