@@ -1,5 +1,5 @@
 # nyl with Git, for container jobs and for CI systems that run images.
-FROM python:3.13-slim-bookworm@sha256:01f42367a0a94ad4bc17111776fd66e3500c1d87c15bbd6055b7371d39c124fb AS build
+FROM python:3.15-slim-bookworm@sha256:96599df822d0e1c6bb700014a05c7f3c8cabc6e0f7ff3c4f9f69cee033b4b5d9 AS build
 WORKDIR /src
 COPY . .
 RUN python -m venv /opt/nyl \
@@ -7,7 +7,7 @@ RUN python -m venv /opt/nyl \
     && /opt/nyl/bin/python -m pip install --no-cache-dir --no-deps --no-index --no-build-isolation . \
     && /opt/nyl/bin/python -m pip uninstall --yes pip setuptools
 
-FROM python:3.13-slim-bookworm@sha256:01f42367a0a94ad4bc17111776fd66e3500c1d87c15bbd6055b7371d39c124fb
+FROM python:3.15-slim-bookworm@sha256:96599df822d0e1c6bb700014a05c7f3c8cabc6e0f7ff3c4f9f69cee033b4b5d9
 LABEL org.opencontainers.image.title="nyl" \
       org.opencontainers.image.description="A Git-native orchestrator" \
       org.opencontainers.image.licenses="Apache-2.0"

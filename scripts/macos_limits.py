@@ -1,4 +1,4 @@
-"""Remove from a Python process what Python 3.11 lacks on macOS. `scripts/as-macos` loads this at start-up."""
+"""Remove from a Python process what Python lacks on macOS. `scripts/as-macos` loads this at start-up."""
 
 import errno
 import importlib
@@ -9,7 +9,7 @@ from typing import Any
 
 _PREFIXES = {
     "os": (
-        "waitid pidfd_ P_PIDFD pipe2 fdatasync memfd_ eventfd timerfd_ splice copy_file_range posix_fa getrandom "
+        "pidfd_ P_PIDFD pipe2 fdatasync memfd_ eventfd timerfd_ splice copy_file_range posix_fa getrandom "
         "sched_getaffinity sched_setaffinity getxattr setxattr listxattr removexattr getres setres unshare setns "
         "O_TMPFILE O_PATH O_NOATIME"
     ),
@@ -26,7 +26,7 @@ _PATHS = ("/proc/", "/sys/", "/dev/shm/", "/dev/full/")
 
 def impose(tmpdir: str) -> None:
     """Apply the limits, unless that has been done. `tmpdir` is the default for TMPDIR."""
-    if not hasattr(os, "waitid"):
+    if not hasattr(os, "sched_getaffinity"):
         return
     for module_name, prefixes in _PREFIXES.items():
         module = importlib.import_module(module_name)

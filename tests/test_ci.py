@@ -159,7 +159,6 @@ def test_every_suite_has_a_stage_and_every_stage_has_a_job(run):
 
 def test_the_tested_versions_of_python_are_those_of_the_action_and_the_package():
     default = yaml.safe_load((ROOT / "action.yml").read_text())["inputs"]["python-version"]["default"]
-    workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text())
-    oldest = workflow["jobs"]["python"]["strategy"]["matrix"]["version"][0]
-    assert f'"action/python": "python={default}.' in (ROOT / "scripts/tools").read_text()
-    assert f'requires-python = ">={oldest}"' in (ROOT / "pyproject.toml").read_text()
+    assert default == (ROOT / ".python-version").read_text().strip()
+    assert f"FROM python:{default}-" in (ROOT / "Dockerfile").read_text()
+    assert f'requires-python = ">={default}"' in (ROOT / "pyproject.toml").read_text()

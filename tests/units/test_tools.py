@@ -308,8 +308,7 @@ def test_a_tool_inherits_no_descriptor(bench: Bench) -> None:
 def test_tools_are_watched_where_the_system_has_no_process_descriptors(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in ("pidfd_open", "waitid"):
-        monkeypatch.delattr(os, name, raising=False)
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
 
     assert isinstance(bench.sh("echo one; exit 3"), Failed)
     assert isinstance(bench.sh("sleep 60", seconds=0.3), Uncertain)
